@@ -6,23 +6,47 @@
 mod catalog;
 mod connection;
 mod load;
+mod pool;
+mod positions;
+mod preview;
 mod progress;
 mod redshift;
+mod schedule;
+mod settings;
+mod statements;
+mod step;
 mod tls;
+mod traits;
 mod types;
+mod values;
+
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use host::Host;
 
-use super::tables::{Evolution, PLANS_MAX};
+use super::objects;
+use super::tables::{self, PLANS_MAX, Rules};
 use crate::batch::Batch;
-use crate::changes::{Changes, Mode};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::changes::{self, Mode};
+use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
+use crate::fitting;
+use crate::options::{self, Options, SettingError};
 use catalog::{Catalog, TableName};
 use connection::{Connection, QueryError, Server};
-use progress::Progress;
+use load::Load;
+use pool::Pool;
+use positions::Positions;
+use progress::{Progress, State};
 use redshift::Staging;
-use types::Product;
+pub(crate) use settings::split_table;
+use step::Missing;
+use types::{Product, Types};
+
+pub(crate) const TABLES: &[options::Table] =
+    &[settings::SETTINGS, tables::SETTINGS, changes::SETTINGS, fitting::SETTINGS, objects::STORE_SETTINGS];
+
+const ALL_PRIVILEGES: &[&str] = &["SELECT", "INSERT", "UPDATE", "DELETE"];
 
 pub fn open(
     url: &str,
@@ -30,55 +54,76 @@ pub fn open(
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
     context.allowed.check(url)?;
+    let pool_key = format!("{url} {:?}", options.peek(&settings::USER)?);
     let server = Server::new(url, options, context)?;
     let product = server.product;
-    let schema = options.text("schema").unwrap_or_else(|| "public".to_owned());
-    let table = TableName::new(product, &schema, &options.required("table")?)?;
-    let progress = options.text("progress.table").unwrap_or_else(|| "weir_deliveries".to_owned());
-    let progress = TableName::new(product, &schema, &progress)?;
+    split_table(options)?;
+    let schema = options.get(&settings::SCHEMA)?;
+    let named = |table: String| -> Result<TableName, SettingError> {
+        let name = TableName::new(product, &schema, &table)?;
+        context.allowed.check_below(url, &name.parts())?;
+        Ok(name)
+    };
+    let table = named(options.get(&settings::TABLE)?)?;
+    let progress = named(options.get(&settings::PROGRESS_TABLE)?)?;
+    let positions = named(options.get(&settings::POSITIONS_TABLE)?)?;
     if table == progress {
         return Err(SettingError::conflict("table and progress.table must differ"));
     }
-    let changes = Changes::new(options)?;
-    if product == Product::Redshift && changes.mode() != Mode::Append {
+    if positions == table || positions == progress {
+        return Err(SettingError::conflict("positions.table must differ from table and progress.table"));
+    }
+    let rules = Rules::new(options)?;
+    let is_keyed = rules.changes.mode() != Mode::Append;
+    if product == Product::Redshift && is_keyed {
         return Err(SettingError::conflict("Redshift supports only mode=append"));
     }
-    let writer = Writer {
-        staging: (product == Product::Redshift).then(|| Staging::new(options, context)).transpose()?,
-        evolution: Evolution::new(options)?,
-        catalog: Catalog { product, table, changes },
-        progress: Progress { product, table: progress, delivery: context.name.clone() },
+    let missing = match rules.has_new_defaults {
+        true => options.get(&settings::MISSING)?,
+        false => options.find(&settings::MISSING)?.unwrap_or(Missing::Null),
     };
-    Ok(Box::new(Postgres { server, writer, idle: None }))
+    Ok(Box::new(Postgres {
+        staging: (product == Product::Redshift).then(|| Staging::new(options, context)).transpose()?,
+        positions: (is_keyed && rules.changes.keeps_positions())
+            .then(|| Positions::new(positions, &context.name, &table)),
+        catalog: Catalog { types: Types::new(product, &rules), table, rules, missing },
+        progress: Progress { product, table: progress, delivery: context.name.clone() },
+        pool: context.pools.share(&pool_key, Pool::new(server)),
+        host: context.host.clone(),
+        has_own_tables: false,
+    }))
 }
 
 struct Postgres {
-    server: Server,
-    writer: Writer,
-    /// Outside of a transaction. A write owns the connection, so a write that fails or is dropped closes it.
-    idle: Option<Connection>,
-}
-
-struct Writer {
+    host: Host,
+    pool: Arc<Pool>,
     catalog: Catalog,
     progress: Progress,
-    evolution: Evolution,
+    positions: Option<Positions>,
     staging: Option<Staging>,
+    /// The last write has found the tables for the progress and the positions.
+    has_own_tables: bool,
 }
 
 impl Destination for Postgres {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let connection = self.server.connect().await?;
-            let Writer { catalog, progress, staging, .. } = &self.writer;
-            let privileges: &[&str] = match catalog.changes.mode() {
-                Mode::Append => &["INSERT"],
-                _ => &["SELECT", "INSERT", "UPDATE", "DELETE"],
-            };
-            catalog.table.check_privileges(&connection, privileges).await?;
-            progress.table.check_privileges(&connection, &["SELECT", "INSERT", "DELETE"]).await?;
-            catalog.describe(&connection).await?;
-            match staging {
+            let lease = self.pool.lease().await?;
+            let connection = &lease.connection;
+            let Catalog { table, rules, .. } = &self.catalog;
+            let privileges =
+                if rules.changes.mode() == Mode::Append { &["INSERT"][..] } else { ALL_PRIVILEGES };
+            if rules.has_new_defaults {
+                table.check_case(connection).await?;
+            }
+            table.check_privileges(connection, privileges).await?;
+            self.progress.table.check_privileges(connection, &["SELECT", "INSERT", "DELETE"]).await?;
+            if let Some(positions) = &self.positions {
+                positions.table.check_privileges(connection, ALL_PRIVILEGES).await?;
+            }
+            self.catalog.describe(connection).await?;
+            lease.release();
+            match &self.staging {
                 Some(staging) => staging.test().await,
                 None => Ok(()),
             }
@@ -87,61 +132,92 @@ impl Destination for Postgres {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
-            let connection = match self.idle.take().filter(Connection::is_open) {
-                Some(connection) => connection,
-                None => {
-                    let connection = self.server.connect().await?;
-                    self.writer.progress.create(&connection).await?;
-                    connection
+            let lease = self.pool.lease().await?;
+            if !std::mem::take(&mut self.has_own_tables) {
+                self.progress.create(&lease.connection).await?;
+                if let Some(positions) = &self.positions {
+                    positions.create(&lease.connection).await?;
                 }
-            };
-            let rejections = self.writer.write(&connection, batch).await?;
-            self.idle = Some(connection);
+            }
+            let rejections = self.commit(&lease.connection, batch).await?;
+            lease.release();
+            self.has_own_tables = true;
             Ok(rejections)
+        })
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(async move {
+            let lease = self.pool.lease().await?;
+            preview::forecast(&self.catalog, &lease.connection, batch, &self.host).await
         })
     }
 }
 
-impl Writer {
-    async fn write(&self, connection: &Connection, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
-        let Catalog { product, table: name, changes } = &self.catalog;
+impl Postgres {
+    async fn commit(&self, connection: &Connection, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
+        let Catalog { types, table: name, rules, .. } = &self.catalog;
         // The rows that Redshift has rejected, in the order of the batch.
         let mut bad_rows: Vec<Rejection> = Vec::new();
         for _ in 0..PLANS_MAX {
             connection.begin().await?;
-            if let Some(rejections) = self.progress.lock(connection, batch).await? {
+            let state = self.progress.lock(connection, batch).await?;
+            if let State::Committed(rejections) = state {
                 connection.run("ROLLBACK").await?;
                 return Ok(rejections);
             }
             let stored = self.catalog.lock(connection).await?;
-            let layout = stored.layout(product, self.evolution, changes, batch).await;
+            let layout = stored.layout(types, rules, batch).await;
             if layout.table != stored {
                 // In a transaction of its own, because it blocks readers, and two tasks with locks would deadlock.
                 connection.run("ROLLBACK").await?;
-                self.catalog.change(connection, &stored, &layout.table).await?;
+                let forget = self.positions.as_ref().filter(|_| !stored.exists()).map(Positions::forget_rows);
+                self.catalog.change(connection, &stored, &layout.table, forget).await?;
                 continue;
             }
-            let (mut rejections, mut indexes) = (layout.rejections, layout.accepted);
-            indexes.retain(|index| bad_rows.binary_search_by_key(index, |it| it.index).is_err());
-            let load = load::Load { connection, catalog: &self.catalog, table: &stored, batch };
-            rejections.extend(match &self.staging {
-                None => Box::pin(load.run(&indexes)).await?,
+            if let Some(positions) = &self.positions {
+                positions.lock(connection, !layout.truncates.is_empty()).await?;
+                if matches!(state, State::First) {
+                    positions.rewind(connection, batch).await?;
+                }
+            }
+            let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
+            load.positions = self.positions.as_ref();
+            let mut rejections = [layout.rejections, bad_rows.clone()].concat();
+            let mut indexes = layout.accepted;
+            if self.staging.is_some() {
+                rejections.extend(redshift::check(&load, &indexes).await);
+            }
+            remove_rejected(batch, &mut rejections, &mut indexes);
+            match &self.staging {
+                _ if indexes.is_empty() => {}
+                None => rejections.extend(Box::pin(load.run(&indexes)).await?),
                 Some(staging) => match Box::pin(staging.load(&load, &indexes)).await {
-                    Err(QueryError::Row(_)) if bad_rows.is_empty() => {
+                    Err(QueryError { reason: Some(_), .. }) if bad_rows.is_empty() => {
                         connection.run("ROLLBACK").await?;
                         bad_rows = Box::pin(staging.search(&load, &indexes)).await?;
                         continue;
                     }
                     result => result?,
                 },
-            });
-            rejections.append(&mut bad_rows);
-            rejections.sort_by_key(|rejection| rejection.index);
-            rejections.dedup_by_key(|rejection| rejection.index);
+            }
+            remove_rejected(batch, &mut rejections, &mut indexes);
             self.progress.store(connection, batch, &rejections).await?;
             connection.run("COMMIT").await?;
             return Ok(rejections);
         }
         Err(Failure::Unavailable(format!("the columns of the table {name} keep changing")))
     }
+}
+
+/// Sorts the rejections. If the batch stops at the first one, the later records and rejections are removed too.
+fn remove_rejected(batch: &Batch, rejections: &mut Vec<Rejection>, indexes: &mut Vec<usize>) {
+    rejections.sort_by_key(|rejection| rejection.index);
+    rejections.dedup_by_key(|rejection| rejection.index);
+    if let Some(first) = rejections.first().filter(|_| batch.stops_at_rejection) {
+        let end = batch.record_start(first.index);
+        indexes.retain(|index| *index < end);
+        rejections.truncate(1);
+    }
+    indexes.retain(|index| rejections.binary_search_by_key(index, |it| it.index).is_err());
 }

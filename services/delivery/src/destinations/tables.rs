@@ -1,30 +1,32 @@
 //! What SQL databases have in common: the columns that a batch needs, exact values, and the search for bad rows.
 //!
-//! **Invariant:** a value reaches the server only if its column stores it exactly. Servers round and truncate silently.
+//! **Invariant:** a value reaches the server only if its column stores it exactly, the user permits rounding, or the
+//! overflow column has the exact value. Servers round and truncate silently.
 
 pub(super) mod cell;
 pub(super) mod digits;
+pub(super) mod planner;
 pub(super) mod search;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use rows::{Column, Row, RowError, Type, Value};
+use rows::{Fitting, Overflow, Row, RowError, Type, Value};
 
-use crate::batch::{Batch, share_thread};
-use crate::changes::{Change, Changes};
-use crate::destination::Rejection;
-use crate::options::{Options, SettingError};
+use crate::changes::{Changes, Mode};
+use crate::options::{Choice, Options, SettingError, settings};
 use cell::{Cell, Kind};
 
-/// A delivery adds no column beyond this number.
-const COLUMNS_MAX: usize = 1000;
+/// Only a table with this comment gets an overflow column.
+pub(super) const TABLE_COMMENT: &str = "Created by Weir";
+/// Only a column with this comment is widened. The types of other columns are the user's choice.
+pub(super) const COLUMN_COMMENT: &str = "Added by Weir, which widens its type if a value needs it";
 /// How often a write plans again, because it or another task has changed the table.
 pub(super) const PLANS_MAX: usize = 8;
 
 /// The setting `schema.evolution`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Evolution {
+pub(crate) enum Evolution {
     Widen,
     Add,
     None,
@@ -32,16 +34,49 @@ pub(super) enum Evolution {
     Ignore,
 }
 
-impl Evolution {
-    pub(super) fn new(options: &mut Options) -> Result<Evolution, SettingError> {
-        let choices = [
-            ("widen", Evolution::Widen),
-            ("add", Evolution::Add),
-            ("none", Evolution::None),
-            ("ignore", Evolution::Ignore),
-        ];
-        options.choice("schema.evolution", &choices)
+const EVOLUTIONS: &[(&str, Evolution)] = &[
+    ("widen", Evolution::Widen),
+    ("add", Evolution::Add),
+    ("none", Evolution::None),
+    ("ignore", Evolution::Ignore),
+];
+
+settings! { SETTINGS;
+    EVOLUTION: Choice<Evolution> = Choice(EVOLUTIONS), "schema.evolution" = "widen", Output,
+        "`widen` adds and widens columns, `add` only adds them, and `none` does neither. `ignore` also drops the fields \
+         that have no column.";
+}
+
+/// The settings that decide what a record becomes in a table.
+#[derive(Clone)]
+pub(super) struct Rules {
+    pub(super) changes: Changes,
+    pub(super) evolution: Evolution,
+    pub(super) fitting: Fitting,
+    pub(super) has_new_defaults: bool,
+}
+
+impl Rules {
+    pub(super) fn new(options: &mut Options) -> Result<Rules, SettingError> {
+        Ok(Rules {
+            // It reads `mode` before `Changes` takes it.
+            fitting: crate::fitting::read(options)?,
+            changes: Changes::new(options)?,
+            evolution: options.get(&EVOLUTION)?,
+            has_new_defaults: options.has_new_defaults(),
+        })
     }
+
+    pub(super) fn is_debezium(&self) -> bool {
+        self.changes.mode() == Mode::Debezium
+    }
+}
+
+/// How a value of one record may be converted.
+#[derive(Clone, Copy)]
+pub(super) struct Reading {
+    pub(super) rounds: bool,
+    pub(super) has_schema: bool,
 }
 
 /// Why a database rejects a name.
@@ -53,6 +88,8 @@ pub enum NameError {
     Postgres { bytes_max: usize },
     #[error("a system column has this name")]
     SystemColumn,
+    #[error("the table has nested columns below this name")]
+    Nested,
 }
 
 /// The names and types of one database.
@@ -67,10 +104,26 @@ pub(super) trait Dialect: Sync {
     /// The type of a new column. `kind` is None for a JSON number with a fraction.
     fn new_type(&self, kind: Option<&Type>, is_key: bool) -> String;
 
+    /// The type of a new column for which `Decoder::sql_type` has this name.
+    fn source_type(&self, _name: &str, _kind: &Type) -> Option<String> {
+        None
+    }
+
     fn kind(&self, sql_type: &str) -> Kind;
 
-    /// Whether an upsert can keep the stored values of some columns.
-    fn keeps_values(&self) -> bool;
+    fn cell<'r>(
+        &self,
+        column: &TableColumn,
+        value: &'r Value<'_>,
+        reading: Reading,
+    ) -> Result<Cell<'r>, &'static str> {
+        column.kind.cell(value, reading.rounds)
+    }
+
+    /// A type for the values of two different types, to which a column of the first one can change.
+    fn common_type(&self, _stored: &str, _wanted: &str) -> Option<String> {
+        None
+    }
 
     /// The types to which a column may change, narrowest first. A new column has no stored values.
     fn wider_types(&self, sql_type: &str, is_new: bool) -> &'static [&'static str];
@@ -84,6 +137,12 @@ pub(super) struct TableColumn {
     /// The type without its length, for casts.
     pub(super) cast: String,
     pub(super) has_default: bool,
+    /// It is `NOT NULL`.
+    pub(super) is_required: bool,
+    /// Only an insert can set it.
+    pub(super) is_identity: bool,
+    /// A delivery has chosen its type.
+    pub(super) is_added: bool,
     pub(super) is_widenable: bool,
 }
 
@@ -95,21 +154,17 @@ pub(super) struct Table {
     pub(super) key: Vec<String>,
     /// The user may not alter the table.
     pub(super) is_fixed: bool,
+    /// A delivery has created it.
+    pub(super) is_own: bool,
     positions: BTreeMap<String, usize>,
-}
-
-/// The table that a batch needs.
-pub(super) struct Layout {
-    /// New columns come last.
-    pub(super) table: Table,
-    /// The records that fit.
-    pub(super) accepted: Vec<usize>,
-    pub(super) rejections: Vec<Rejection>,
+    /// The first column with each name in lower case.
+    lower_positions: BTreeMap<String, usize>,
 }
 
 impl Table {
     pub(super) fn push(&mut self, column: TableColumn) {
         self.positions.insert(column.name.clone(), self.columns.len());
+        self.lower_positions.entry(column.name.to_lowercase()).or_insert(self.columns.len());
         self.columns.push(column);
     }
 
@@ -117,195 +172,129 @@ impl Table {
         self.positions.get(name).copied()
     }
 
+    fn position_without_case(&self, name: &str) -> Option<usize> {
+        self.lower_positions.get(&name.to_lowercase()).copied()
+    }
+
+    /// The column with this name, or else one that differs in case, if the rules allow it.
+    pub(super) fn find(&self, rules: &Rules, name: &str) -> Option<usize> {
+        let is_allowed =
+            |at: &usize| rules.fitting.ignores_case || !rules.has_new_defaults && !self.columns[*at].is_added;
+        self.position(name).or_else(|| self.position_without_case(name).filter(is_allowed))
+    }
+
     pub(super) fn exists(&self) -> bool {
         !self.columns.is_empty()
     }
 
-    /// One entry for each column. It is None if the row lacks the field.
+    pub(super) fn is_key(&self, at: usize) -> bool {
+        self.key.contains(&self.columns[at].name)
+    }
+
+    /// The column of each field. No two fields get the same column, and the exact name has priority.
+    fn targets(&self, dialect: &dyn Dialect, rules: &Rules, row: &Row<'_>) -> Vec<Option<usize>> {
+        let mut is_taken = vec![false; self.columns.len()];
+        let mut take = |at: &usize| !std::mem::replace(&mut is_taken[*at], true);
+        let mut targets: Vec<_> = row.iter().map(|(name, _)| self.position(name).filter(&mut take)).collect();
+        for (target, (name, _)) in targets.iter_mut().zip(row).filter(|(target, _)| target.is_none()) {
+            *target = self.find(rules, &dialect.column_name(name)).filter(&mut take);
+        }
+        targets
+    }
+
+    /// The column for the fields of a record that do not fit.
+    pub(super) fn overflow(&self, dialect: &dyn Dialect, rules: &Rules, has_schema: bool) -> Option<usize> {
+        self.find(rules, &dialect.column_name(rules.fitting.overflow_for(has_schema)?))
+    }
+
+    /// One entry for each column. It is None if the row lacks the field. A `Planner` must have accepted the row.
     pub(super) fn cells<'r>(
         &self,
         dialect: &dyn Dialect,
+        rules: &Rules,
         row: &'r Row<'_>,
+        has_schema: bool,
     ) -> Result<Vec<Option<Cell<'r>>>, RowError> {
         let mut cells: Vec<_> = self.columns.iter().map(|_| None).collect();
-        for (name, value) in row {
-            // `layout` has rejected the rows in which such a field matters.
-            let Some(at) = self.position(&dialect.column_name(name)) else { continue };
-            if cells[at].replace(self.columns[at].cell(value)?).is_some() {
-                return Err(field_error(name, "has the same column as another field"));
-            }
+        let overflow_at = self.overflow(dialect, rules, has_schema);
+        let mut overflow = Overflow::default();
+        let reading = Reading { rounds: rules.fitting.rounds, has_schema };
+        for ((name, value), target) in row.iter().zip(self.targets(dialect, rules, row)) {
+            let Some(at) = target.filter(|_| target != overflow_at) else {
+                if !value.is_null() && rules.evolution != Evolution::Ignore {
+                    overflow.push(name.clone(), value.clone());
+                }
+                continue;
+            };
+            let column = &self.columns[at];
+            cells[at] = match self.cell(dialect, rules, column, value, reading) {
+                Ok(cell) => Some(cell),
+                Err(error) if overflow_at.is_none() || self.is_key(at) => return Err(error),
+                Err(_) => {
+                    overflow.push(column.name.clone().into(), value.clone());
+                    let rounded =
+                        self.cell(dialect, rules, column, value, Reading { rounds: true, ..reading });
+                    rounded.ok().or_else(|| column.kind.cell(&Value::Null, false).ok())
+                }
+            };
+        }
+        if let Some(at) = overflow_at.filter(|_| !overflow.is_empty()) {
+            cells[at] = Some(self.columns[at].overflow_cell(dialect, overflow)?);
         }
         Ok(cells)
     }
 
-    pub(super) async fn layout(
+    /// `column` may be one that the table does not have yet.
+    fn cell<'r>(
         &self,
         dialect: &dyn Dialect,
-        evolution: Evolution,
-        changes: &Changes,
-        batch: &Batch,
-    ) -> Layout {
-        let evolution = match (self.exists(), self.is_fixed) {
-            (false, _) => Evolution::Widen,
-            (true, true) if evolution != Evolution::Ignore => Evolution::None,
-            (true, _) => evolution,
-        };
-        let mut planner = Planner { dialect, evolution, stored: self.columns.len(), table: self.clone() };
-        let (mut accepted, mut rejections) = (Vec::new(), Vec::new());
-        for (index, record) in batch.records.iter().enumerate() {
-            share_thread(index).await;
-            let added = changes.change(&*batch.decoder, record).and_then(|change| match &change {
-                Change::Skip => Ok(false),
-                Change::Append { row, columns } => planner.add(&Row::new(), row, *columns).map(|()| true),
-                Change::Delete { key } => planner.add(key, key, None).map(|()| true),
-                Change::Upsert { key, row, columns, unchanged } => {
-                    let is_lost =
-                        |name: &&String| !dialect.keeps_values() || planner.table.position(name).is_none();
-                    match unchanged.iter().find(is_lost) {
-                        Some(name) => {
-                            Err(field_error(name, "has a placeholder, and no stored value can replace it"))
-                        }
-                        None => planner.add(key, row, *columns).map(|()| true),
-                    }
-                }
-            });
-            match added {
-                Ok(has_effect) => accepted.extend(has_effect.then_some(index)),
-                Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
-            }
+        rules: &Rules,
+        column: &TableColumn,
+        value: &'r Value<'_>,
+        mut reading: Reading,
+    ) -> Result<Cell<'r>, RowError> {
+        let is_key = || self.key.contains(&column.name);
+        if column.kind == Kind::Generated && (rules.is_debezium() || rules.evolution == Evolution::Ignore) {
+            return Ok(Cell::Null);
         }
-        Layout { table: planner.table, accepted, rejections }
+        // Rounding would merge different keys.
+        reading.rounds = reading.rounds && !is_key();
+        let cell = dialect.cell(column, value, reading).map_err(|why| column.misfit(why))?;
+        let is_converted = match (column.kind.without_null(), value) {
+            (Kind::Integer { .. } | Kind::Decimal(_) | Kind::Float | Kind::Double, Value::String(text)) => {
+                if column.is_added && !cell.is_written_as(text) {
+                    return Err(column.misfit(cell::CHANGED_TEXT));
+                }
+                true
+            }
+            (Kind::Text { .. }, _) => !matches!(value, Value::String(_) | Value::Null),
+            _ => false,
+        };
+        let is_typed = reading.has_schema || rules.is_debezium();
+        if is_converted && rules.has_new_defaults && !rules.fitting.converts && !is_typed && !is_key() {
+            return Err(column.misfit("it has another type, and types.convert=false"));
+        }
+        Ok(cell)
     }
 }
 
 impl TableColumn {
-    fn cell<'r>(&self, value: &'r Value<'_>) -> Result<Cell<'r>, RowError> {
-        let fail =
-            |why| field_error(&self.name, &format!("does not fit its column ({}): {why}", self.sql_type));
-        self.kind.cell(value).map_err(fail)
+    fn misfit(&self, why: &str) -> RowError {
+        field_error(&self.name, &format!("does not fit its column ({}): {why}", self.sql_type))
+    }
+
+    fn overflow_cell(
+        &self,
+        dialect: &dyn Dialect,
+        overflow: Overflow<'_>,
+    ) -> Result<Cell<'static>, RowError> {
+        let value = overflow.into_value();
+        let cell = dialect.cell(self, &value, Reading { rounds: false, has_schema: false });
+        cell.map(Cell::into_owned).map_err(|why| self.misfit(why))
     }
 }
 
 pub(super) fn field_error(name: &str, what: &str) -> RowError {
     let name: String = name.chars().take(80).collect();
     RowError(format!("the field {name:?} {what}"))
-}
-
-struct Planner<'a> {
-    dialect: &'a dyn Dialect,
-    evolution: Evolution,
-    /// The number of columns that exist.
-    stored: usize,
-    table: Table,
-}
-
-impl Planner<'_> {
-    /// Changes nothing if it fails.
-    fn add(&mut self, key: &Row<'_>, row: &Row<'_>, schema: Option<&[Column]>) -> Result<(), RowError> {
-        let mut key: Vec<&str> = key.iter().map(|(name, _)| &**name).collect();
-        key.sort_unstable();
-        if self.table.exists() && self.table.key != key {
-            let expected = &self.table.key;
-            return Err(RowError(format!(
-                "the record's key lacks the fields of the table's key {expected:?}"
-            )));
-        }
-        let (mut added, mut widened, mut has_column) = (BTreeMap::new(), Vec::new(), false);
-        for (field, value) in row {
-            let name = self.dialect.column_name(field);
-            if let Some(at) = self.table.position(&name) {
-                has_column = true;
-                if let Err(error) = self.table.columns[at].cell(value) {
-                    widened.push((at, self.widen(at, value).ok_or(error)?));
-                }
-                continue;
-            }
-            if *value == Value::Null && schema.is_none() || self.evolution == Evolution::Ignore {
-                continue;
-            }
-            match self.new_column(&name, added.len(), value, schema, key.contains(&&**field)) {
-                Ok(Some(column)) => {
-                    let order = added.len();
-                    added.entry(name).or_insert((order, column));
-                }
-                Err(error) if *value != Value::Null => return Err(error),
-                _ => {}
-            }
-        }
-        if !has_column && added.is_empty() {
-            return Err(RowError("the record has no field that a column can store".to_owned()));
-        }
-        if !self.table.exists() {
-            self.table.key = key.into_iter().map(str::to_owned).collect();
-        }
-        widened.into_iter().for_each(|(at, column)| self.table.columns[at] = column);
-        let added: BTreeMap<_, _> = added.into_values().collect();
-        added.into_values().for_each(|column| self.table.push(column));
-        Ok(())
-    }
-
-    fn column(&self, name: &str, sql_type: String) -> TableColumn {
-        let kind = self.dialect.kind(&sql_type);
-        TableColumn { name: name.to_owned(), sql_type, kind, is_widenable: true, ..Default::default() }
-    }
-
-    fn widen(&self, at: usize, value: &Value<'_>) -> Option<TableColumn> {
-        let (column, is_new) = (&self.table.columns[at], at >= self.stored);
-        let is_allowed = is_new || column.is_widenable && self.evolution == Evolution::Widen;
-        // A text that does not fit is not a reason to rewrite a table.
-        if !is_allowed || matches!(value, Value::String(_)) {
-            return None;
-        }
-        let types = self.dialect.wider_types(&column.sql_type, is_new).iter();
-        types.map(|&it| self.column(&column.name, it.to_owned())).find(|it| it.cell(value).is_ok())
-    }
-
-    /// None if the value is null and the schema does not have the field.
-    fn new_column(
-        &self,
-        name: &str,
-        pending: usize,
-        value: &Value<'_>,
-        schema: Option<&[Column]>,
-        is_key: bool,
-    ) -> Result<Option<TableColumn>, RowError> {
-        if self.evolution == Evolution::None {
-            let why =
-                if self.table.is_fixed { "the user does not own the table" } else { "schema.evolution=none" };
-            return Err(field_error(name, &format!("has no column, and {why}")));
-        }
-        if self.table.columns.len() + pending >= COLUMNS_MAX {
-            return Err(RowError(format!("the table would have more than {COLUMNS_MAX} columns")));
-        }
-        self.dialect
-            .check_name(name)
-            .map_err(|why| field_error(name, &format!("cannot be a column: {why}")))?;
-        let declared = schema.into_iter().flatten().find(|it| self.dialect.column_name(&it.name) == name);
-        let kind = match declared {
-            Some(column) => Some(column.kind.clone()),
-            None if *value == Value::Null => return Ok(None),
-            None => inferred(value),
-        };
-        let column = self.column(name, self.dialect.new_type(kind.as_ref(), is_key));
-        column.cell(value)?;
-        Ok(Some(column))
-    }
-}
-
-fn inferred(value: &Value<'_>) -> Option<Type> {
-    Some(match value {
-        Value::Number(_) => return None,
-        Value::Boolean(_) => Type::Boolean,
-        Value::Long(_) => Type::Long,
-        Value::Float(_) => Type::Float,
-        Value::Double(_) => Type::Double,
-        Value::Decimal { scale, .. } => Type::Decimal { precision: 38.max(*scale), scale: *scale },
-        Value::Date { .. } => Type::Date,
-        Value::Time { .. } => Type::Time,
-        Value::Timestamp { has_zone, .. } => Type::Timestamp { has_zone: *has_zone },
-        Value::String(_) => Type::String,
-        Value::Uuid(_) => Type::Uuid,
-        Value::Bytes(_) => Type::Bytes,
-        Value::Null | Value::List(_) | Value::Map(_) | Value::Struct(_) => Type::Json,
-    })
 }

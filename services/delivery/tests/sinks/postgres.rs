@@ -1,5 +1,8 @@
 //! Deliveries to a real PostgreSQL.
 
+mod changes;
+mod columns;
+
 use std::io::Read;
 use std::process::Command;
 use std::sync::Arc;
@@ -17,14 +20,11 @@ use crate::support::{self, batch, batch_of, record};
 
 const PASSWORD: &str = "not-a-real-password";
 
-/// PostgreSQL does not run as root. The other user gets a copy of programs that are in root's cache.
-const PRELUDE: &str = r#"as= programs=$0
-if [ "$(id -u)" = 0 ]; then chown 65534 .; as='setpriv --reuid 65534 --regid 65534 --clear-groups'; fi
-if ! $as test -x "$programs/initdb"; then
-  [ -e usr ] || cp -R "${0%/lib/postgresql/*}" usr
-  programs=$PWD/usr/lib/postgresql/${0##*/lib/postgresql/}
-fi
-run() { name=$1; shift; LD_LIBRARY_PATH=$programs/../lib $as "$programs/$name" "$@"; }"#;
+const NEW: (&str, &str) = ("defaults", "0.3");
+const UPSERT: &[(&str, &str)] = &[NEW, ("mode", "upsert")];
+const DEBEZIUM: &[(&str, &str)] = &[NEW, ("mode", "debezium")];
+
+const PRELUDE: &str = include_str!("../postgres_programs.sh");
 
 const START: &str = r#"echo $PASSWORD > password
 run initdb -N -U weir -A scram-sha-256 --pwfile password -E UTF8 --no-locale data
@@ -137,7 +137,7 @@ async fn columns_are_created_added_and_widened(server: &Server) {
     assert_eq!(server.sql(r#"SELECT * FROM "a""; b" ORDER BY n"#).await, "1|a\t\\N\n|-;1.9|-|{\"a\": [1]}");
     let gap = destination.write(&batch_of(3, 9, &[r#"{"n":3}"#])).await;
     assert!(
-        matches!(&gap, Err(Failure::Refused(why)) if why.contains("lacks the batches 2 to 2")),
+        matches!(&gap, Err(Failure::Behind(why, _)) if why.contains("lacks the batches 2 to 2")),
         "{gap:?}"
     );
 }

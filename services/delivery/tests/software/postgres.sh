@@ -14,7 +14,7 @@ done
 command -v apt-get > /dev/null || { echo "software: please install PostgreSQL" >&2; exit 1; }
 download() {
   local package
-  package=$(apt-cache depends postgresql | grep -o -m 1 'postgresql-[0-9][0-9]*') && apt-get download -qq "$package" libpq5
+  package=$(apt-cache depends postgresql | grep -o -m 1 'postgresql-[0-9][0-9]*') && apt-get download -qq "$package" "${package/-/-client-}" libpq5
 }
 download >&2 2> /dev/null || { as_root apt-get update -qq && download; } >&2
 for package in ./*.deb; do dpkg-deb --extract "$package" .; done

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::connection::Connection;
-use super::types::{Product, quoted};
-use crate::changes::{Changes, Mode};
+use super::progress::lock_key;
+use super::step::Missing;
+use super::types::{Product, Types, quoted};
+use crate::changes::Mode;
 use crate::destination::Failure;
 use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{Dialect, Table, TableColumn};
+use crate::destinations::tables::{COLUMN_COMMENT, Dialect, Rules, TABLE_COMMENT, Table, TableColumn};
 use crate::options::SettingError;
 
-/// Only a column with this comment is widened. The types of other columns are the user's choice.
-const COMMENT: &str = "Added by Weir, which widens its type if a value needs it";
-/// The first half of the key of an advisory lock for changes of tables. The second is 0.
+/// The first half of the key of an advisory lock for changes of tables. The second is 0 for a new table.
 const DEFINITION_LOCK: i32 = 0x5765_6972;
 /// A waiting `ALTER TABLE` blocks every new reader.
 const ALTER_WAIT_MS: u32 = 5000;
@@ -32,11 +32,11 @@ const COLUMNS: &str = "
             CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END, CASE typtype WHEN 'd' THEN suffix ELSE '[]' END, depth + 1
         FROM types JOIN pg_type t ON t.oid = type WHERE typtype = 'd' OR (typcategory = 'A' AND typlen = -1))
     SELECT DISTINCT ON (a.attnum) attname::text, format_type(type, modifier) || suffix,
-        (atthasdef OR attidentity <> '' OR t.typdefault IS NOT NULL)::text, format_type(type, -1) || suffix,
-        (attgenerated <> '')::text,
-        CASE WHEN NOT EXISTS (SELECT FROM pg_depend WHERE refobjid = attrelid AND refobjsubid = a.attnum
-            AND classid <> 'pg_constraint'::regclass AND classid <> 'pg_class'::regclass)
-            THEN col_description(attrelid, a.attnum) END,
+        (atthasdef OR attidentity <> '' OR t.typdefault IS NOT NULL OR relkind = 'v')::text, attnotnull::text,
+        format_type(type, -1) || suffix, (attgenerated <> '')::text, (attidentity = 'a')::text,
+        col_description(attrelid, a.attnum),
+        EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = attrelid
+            AND refobjsubid = a.attnum AND classid <> 'pg_constraint'::regclass AND classid <> 'pg_class'::regclass)::text,
         pg_has_role(relowner, 'USAGE')::text
     FROM types JOIN pg_attribute a ON attrelid = RELATION AND a.attnum = types.attnum
         JOIN pg_class c ON c.oid = attrelid JOIN pg_type t ON t.oid = atttypid
@@ -52,6 +52,11 @@ const KEYS: &str = "
     SELECT indexrelid::text, indisprimary::text, attname::text
     FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
     WHERE indrelid = RELATION AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL";
+
+struct Relation {
+    is_view: bool,
+    is_own: bool,
+}
 
 /// It is displayed in quotes, as SQL needs it.
 #[derive(PartialEq, Eq)]
@@ -69,24 +74,57 @@ impl fmt::Display for TableName {
 impl TableName {
     pub(super) fn new(product: Product, schema: &str, table: &str) -> Result<TableName, SettingError> {
         let checked = |name: &str| match product.check_identifier(name) {
-            Ok(()) => Ok(product.column_name(name).into_owned()),
+            Ok(()) => Ok(product.folded(name).into_owned()),
             Err(why) => Err(SettingError::TableName(name.to_owned(), why)),
         };
         Ok(TableName { schema: checked(schema)?, table: checked(table)? })
     }
 
     /// The word RELATION in the statement stands for the id of the table.
-    async fn query(&self, connection: &Connection, statement: &str) -> Result<Vec<Vec<String>>, Failure> {
+    pub(super) async fn query(
+        &self,
+        connection: &Connection,
+        statement: &str,
+    ) -> Result<Vec<Vec<String>>, Failure> {
         Ok(connection.query(&statement.replace("RELATION", RELATION), &[&self.schema, &self.table]).await?)
     }
 
-    pub(super) async fn exists(&self, connection: &Connection) -> Result<bool, Failure> {
-        let statement = "SELECT relkind::text FROM pg_catalog.pg_class WHERE oid = RELATION";
-        match self.query(connection, statement).await?.concat().first().map(String::as_str) {
-            None => Ok(false),
-            Some("r" | "p") => Ok(true),
-            Some(_) => Err(Failure::Refused(format!("{self} exists, but is not a table"))),
+    pub(super) fn parts(&self) -> [&str; 2] {
+        [&self.schema, &self.table]
+    }
+
+    /// None if the table does not exist.
+    async fn relation(&self, connection: &Connection) -> Result<Option<Relation>, Failure> {
+        let statement = "SELECT relkind::text, obj_description(oid, 'pg_class') FROM pg_catalog.pg_class WHERE oid = RELATION";
+        let [kind, comment] = &self.query(connection, statement).await?.concat()[..] else { return Ok(None) };
+        let is_view = kind == "v" && connection.product == Product::Postgres;
+        if !is_view && kind != "r" && kind != "p" {
+            return Err(Failure::Refused(format!("{self} exists, but is not a table")));
         }
+        Ok(Some(Relation { is_view, is_own: comment == TABLE_COMMENT }))
+    }
+
+    pub(super) async fn create(&self, connection: &Connection, columns: &str) -> Result<(), Failure> {
+        // `IF NOT EXISTS` alone needs the privilege to create tables.
+        if self.relation(connection).await?.is_none() {
+            begin_definition(connection, 0).await?;
+            connection.run(&format!("CREATE TABLE IF NOT EXISTS {self} ({columns}); COMMIT")).await?;
+        }
+        Ok(())
+    }
+
+    /// `CREATE TABLE Orders` creates `orders`, and the user probably means that table.
+    pub(super) async fn check_case(&self, connection: &Connection) -> Result<(), Failure> {
+        let lower = TableName { schema: self.schema.clone(), table: self.table.to_ascii_lowercase() };
+        if lower != *self
+            && self.relation(connection).await?.is_none()
+            && lower.relation(connection).await?.is_some()
+        {
+            return Err(Failure::Refused(format!(
+                "the table {self} does not exist, but {lower} does: write the name in lower case, or create the table"
+            )));
+        }
+        Ok(())
     }
 
     /// For a missing table, the user must be allowed to create it.
@@ -96,7 +134,7 @@ impl TableName {
         names: &[&str],
     ) -> Result<(), Failure> {
         let (table, schema) = (self.to_string(), &self.schema);
-        let checks = match self.exists(connection).await? {
+        let checks = match self.relation(connection).await?.is_some() {
             true => names.iter().map(|name| ("table", &table, *name)).collect(),
             false => vec![("schema", schema, "CREATE")],
         };
@@ -112,76 +150,108 @@ impl TableName {
     }
 }
 
-/// Starts a transaction that waits for those of other tasks that define tables.
-pub(super) async fn begin_definition(product: Product, connection: &Connection) -> Result<(), Failure> {
+/// Starts a transaction that waits for those of other tasks that define tables under the same `lock`.
+async fn begin_definition(connection: &Connection, lock: u32) -> Result<(), Failure> {
     connection.begin().await?;
-    if product == Product::Postgres {
-        let lock = format!("SELECT pg_advisory_xact_lock({DEFINITION_LOCK}, 0)");
+    if connection.product == Product::Postgres {
+        let lock = format!("SELECT pg_advisory_xact_lock({DEFINITION_LOCK}, {lock})");
         connection.run(&format!("{lock}; SET LOCAL lock_timeout = {ALTER_WAIT_MS}")).await?;
     }
     Ok(())
 }
 
 pub(super) struct Catalog {
-    pub(super) product: Product,
+    pub(super) types: Types,
     pub(super) table: TableName,
-    pub(super) changes: Changes,
+    pub(super) rules: Rules,
+    pub(super) missing: Missing,
 }
 
 impl Catalog {
     /// Describes the table, and keeps its columns as they are until the transaction ends.
     pub(super) async fn lock(&self, connection: &Connection) -> Result<Table, Failure> {
-        if !self.table.exists(connection).await? {
-            return Ok(Table::default());
-        }
-        if self.product == Product::Postgres {
+        let Some(relation) = self.table.relation(connection).await? else { return Ok(Table::default()) };
+        // The lock of a view would need privileges on all tables that it reads.
+        if self.types.product == Product::Postgres && !relation.is_view {
             connection.run(&format!("LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE", self.table)).await?;
         }
-        self.describe(connection).await
+        self.read(connection, &relation).await
     }
 
     pub(super) async fn describe(&self, connection: &Connection) -> Result<Table, Failure> {
+        match self.table.relation(connection).await? {
+            Some(relation) => self.read(connection, &relation).await,
+            None => Ok(Table::default()),
+        }
+    }
+
+    async fn read(&self, connection: &Connection, relation: &Relation) -> Result<Table, Failure> {
         let mut table = Table::default();
-        let statement = if self.product == Product::Postgres { COLUMNS } else { REDSHIFT_COLUMNS };
+        let statement = if self.types.product == Product::Postgres { COLUMNS } else { REDSHIFT_COLUMNS };
         for row in self.table.query(connection, statement).await? {
-            let [name, sql_type, has_default, rest @ ..] = &row[..] else { continue };
-            let (name, mut kind, has_default) =
-                (name.clone(), self.product.kind(sql_type), has_default == "true");
-            if self.changes.mode() == Mode::Debezium {
-                kind = kind.for_debezium();
-            }
-            let mut column =
-                TableColumn { name, sql_type: sql_type.clone(), kind, has_default, ..Default::default() };
-            match (rest, &column.kind) {
-                ([cast, is_generated, comment, is_owner], _) => {
-                    (column.cast, column.is_widenable) = (cast.clone(), comment == COMMENT);
-                    table.is_fixed = is_owner != "true";
-                    if is_generated == "true" {
-                        column.kind = Kind::Unwritable;
-                    }
+            let [name, sql_type, has_default, is_required, rest @ ..] = &row[..] else { continue };
+            let mut column = TableColumn {
+                name: name.clone(),
+                sql_type: sql_type.clone(),
+                kind: self.types.kind(sql_type),
+                has_default: has_default == "true",
+                is_required: is_required == "true",
+                is_added: relation.is_own,
+                ..Default::default()
+            };
+            if let [cast, is_generated, is_identity, comment, is_used, is_owner] = rest {
+                column.cast = cast.clone();
+                column.is_identity = is_identity == "true";
+                column.is_added = comment == COLUMN_COMMENT;
+                column.is_widenable = column.is_added && is_used != "true";
+                table.is_fixed = is_owner != "true" || relation.is_view;
+                if is_generated == "true" {
+                    column.kind = Kind::Generated;
                 }
+            } else if column.is_required {
                 // Redshift cannot reject single rows, so the delivery checks NOT NULL.
-                ([is_required], Kind::Nullable(kind)) if is_required == "true" => {
-                    column.kind = (**kind).clone()
-                }
-                _ => {}
+                column.kind = column.kind.without_null().clone();
             }
             table.push(column);
         }
-        if table.exists() && self.changes.mode() != Mode::Append {
-            table.key = self.key(connection).await?;
+        table.is_own = relation.is_own;
+        if table.exists() && self.rules.changes.mode() != Mode::Append {
+            table.key = self.key(connection, &table, relation).await?;
         }
         Ok(table)
     }
 
-    async fn key(&self, connection: &Connection) -> Result<Vec<String>, Failure> {
+    async fn key(
+        &self,
+        connection: &Connection,
+        table: &Table,
+        relation: &Relation,
+    ) -> Result<Vec<String>, Failure> {
+        let column =
+            |name: &String| table.find(&self.rules, name).map_or(name, |at| &table.columns[at].name).clone();
+        let mut key: Vec<_> = self.rules.changes.key_fields().iter().map(column).collect();
+        key.sort();
+        if !relation.is_view {
+            key = self.unique_index(connection, &key).await?;
+        }
+        let is_writable =
+            |name: &String| table.position(name).is_some_and(|at| table.columns[at].kind != Kind::Generated);
+        if key.is_empty() || !key.iter().all(is_writable) {
+            return Err(Failure::Refused(format!(
+                "{} is a view or has a generated key: key.fields must name writable columns that identify a row",
+                self.table
+            )));
+        }
+        Ok(key)
+    }
+
+    /// The sorted columns of the index on `wanted`, or of the primary key if that is empty.
+    async fn unique_index(&self, connection: &Connection, wanted: &[String]) -> Result<Vec<String>, Failure> {
         let mut indexes: BTreeMap<(String, bool), Vec<String>> = BTreeMap::new();
         for row in self.table.query(connection, KEYS).await? {
             let Ok([index, is_primary, column]) = <[String; 3]>::try_from(row) else { continue };
             indexes.entry((index, is_primary == "true")).or_default().push(column);
         }
-        let mut wanted = self.changes.key_fields().to_vec();
-        wanted.sort();
         for ((_, is_primary), mut columns) in indexes {
             columns.sort();
             if columns == wanted || wanted.is_empty() && is_primary {
@@ -200,42 +270,47 @@ impl Catalog {
         connection: &Connection,
         stored: &Table,
         new: &Table,
+        further_statement: Option<String>,
     ) -> Result<(), Failure> {
-        begin_definition(self.product, connection).await?;
+        // Widening can take long, and must not delay the changes of other tables.
+        let lock = if stored.exists() { lock_key(&self.table.to_string()) as u32 >> 1 } else { 0 };
+        begin_definition(connection, lock).await?;
         if self.describe(connection).await? == *stored {
-            for statement in self.statements(stored, new) {
-                connection.run(&statement).await?;
-            }
+            let mut statements = self.statements(stored, new);
+            statements.extend(further_statement);
+            connection.run(&statements.join("; ")).await?;
         }
         Ok(connection.run("COMMIT").await?)
     }
 
-    fn statements(&self, stored: &Table, new: &Table) -> Vec<String> {
+    pub(super) fn statements(&self, stored: &Table, new: &Table) -> Vec<String> {
         let (table, added) = (&self.table, &new.columns[stored.columns.len()..]);
         let definitions = added.iter().map(|column| format!("{} {}", quoted(&column.name), column.sql_type));
         let mut statements = Vec::new();
         if stored.exists() {
             statements.extend(definitions.map(|column| format!("ALTER TABLE {table} ADD COLUMN {column}")));
         } else {
-            let fields = Some(self.changes.key_fields()).filter(|it| !it.is_empty()).unwrap_or(&new.key);
+            let fields =
+                Some(self.rules.changes.key_fields()).filter(|it| !it.is_empty()).unwrap_or(&new.key);
             let key: Vec<_> = fields.iter().map(|name| quoted(name)).collect();
             let key = (!key.is_empty()).then(|| format!("PRIMARY KEY ({})", key.join(", ")));
             let parts: Vec<_> = definitions.chain(key).collect();
             statements.push(format!("CREATE TABLE {table} ({})", parts.join(", ")));
+            statements.push(format!("COMMENT ON TABLE {table} IS '{TABLE_COMMENT}'"));
         }
         for (old, column) in stored.columns.iter().zip(&new.columns).filter(|(old, new)| old != new) {
             let (name, sql_type) = (quoted(&column.name), &column.sql_type);
-            // Through its text, 0.1 stays 0.1.
-            let using = if old.sql_type == "real" {
+            // Through its text, 0.1 stays 0.1. Debezium's source has used the plain cast.
+            let using = if old.sql_type.starts_with("real") && !self.rules.is_debezium() {
                 format!(" USING {name}::text::{sql_type}")
             } else {
                 String::new()
             };
             statements.push(format!("ALTER TABLE {table} ALTER COLUMN {name} TYPE {sql_type}{using}"));
         }
-        let widenable = added.iter().filter(|it| !self.product.wider_types(&it.sql_type, false).is_empty());
+        let marked = added.iter().filter(|_| self.types.product == Product::Postgres);
         statements.extend(
-            widenable.map(|it| format!("COMMENT ON COLUMN {table}.{} IS '{COMMENT}'", quoted(&it.name))),
+            marked.map(|it| format!("COMMENT ON COLUMN {table}.{} IS '{COLUMN_COMMENT}'", quoted(&it.name))),
         );
         statements
     }

@@ -11,26 +11,26 @@ use bytes::{Bytes, BytesMut};
 use futures_util::SinkExt;
 use host::{Chunk, Host, Stream, Task};
 use hyper::Uri;
+use rows::RowError;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio_postgres::config::SslMode;
+use tokio_postgres::error::{DbError, Severity};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, NoTls, Row};
 use tokio_rustls::TlsConnector;
 
-use super::tls;
 use super::types::Product;
+use super::{settings, tls};
 use crate::destination::{Context, Failure};
 use crate::options::{Options, SettingError};
 
-const TIMEOUT_MS: u64 = 180_000;
-const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The server's own time-out comes first, because its error says more.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 const BUFFER_BYTES: usize = 64 << 10;
 const MESSAGE_CHARS_MAX: usize = 400;
-/// Redshift reports a bad row with the code of an internal error.
-const REDSHIFT_ROW_ERROR: &str = "Load into table";
+/// The starts of the codes with which the server says that a later attempt may succeed.
+const OUTAGES: [&str; 7] = ["08", "25", "40", "53", "55P03", "57", "58"];
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// Not `Debug`, because it contains the password.
@@ -49,18 +49,28 @@ struct Limits {
 }
 
 #[derive(Debug)]
-pub(super) enum QueryError {
-    /// The server has rejected a row.
-    Row(String),
-    Failed(Failure),
+pub(super) struct QueryError {
+    /// Only if a row may be the cause.
+    pub(super) reason: Option<String>,
+    /// What the error means otherwise.
+    pub(super) failure: Failure,
 }
 
 impl From<QueryError> for Failure {
     fn from(error: QueryError) -> Failure {
-        match error {
-            QueryError::Row(reason) => Failure::Refused(reason),
-            QueryError::Failed(failure) => failure,
-        }
+        error.failure
+    }
+}
+
+impl From<Failure> for QueryError {
+    fn from(failure: Failure) -> QueryError {
+        QueryError { reason: None, failure }
+    }
+}
+
+impl From<RowError> for QueryError {
+    fn from(RowError(reason): RowError) -> QueryError {
+        QueryError { failure: Failure::Refused(reason.clone()), reason: Some(reason) }
     }
 }
 
@@ -75,7 +85,7 @@ impl Drop for Running {
 
 pub(super) struct Connection {
     client: Client,
-    product: Product,
+    pub(super) product: Product,
     host: Host,
     limits: Arc<Limits>,
     _tasks: [Running; 2],
@@ -98,12 +108,12 @@ impl Server {
         if database.is_empty() || database.len() > 63 || path.contains('/') || database.contains('\0') {
             return Err(invalid());
         }
-        let timeout_ms = options.limit("request.timeout.ms", 1, TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS);
+        let timeout_ms = options.get(&settings::TIMEOUT_MS)?;
         let mut config = Config::new();
         // The library sees a stream that is already encrypted.
         config.ssl_mode(SslMode::Disable).application_name("weir");
-        config.dbname(&*database).user(options.required("user")?);
-        let password = options.text("secret.password");
+        config.dbname(&*database).user(options.get(&settings::USER)?);
+        let password = options.find(&settings::PASSWORD)?;
         if let Some(password) = &password {
             config.password(password);
         }
@@ -210,7 +220,7 @@ impl Limits {
             let text =
                 format!("the connection to {address} failed: {}", self.excerpt(&format!("{error}{cause}")));
             let is_outage = error.is_closed() || error.source().is_some_and(|it| it.is::<std::io::Error>());
-            return QueryError::Failed(if is_outage {
+            return QueryError::from(if is_outage {
                 Failure::Unavailable(text)
             } else {
                 Failure::Refused(text)
@@ -220,19 +230,27 @@ impl Limits {
         let detail = response.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
         let message = self.excerpt(&format!("{}{detail}", response.message()));
         let text = format!("{message} (SQLSTATE {})", self.excerpt(code));
-        let is_one_of = |prefixes: &[&str]| prefixes.iter().any(|prefix| code.starts_with(prefix));
-        // The parsers of some types report a syntax error, which has no position in the statement.
-        if is_one_of(&["21", "22", "23", "44", "54", "428C9", "P0001"])
-            || code == "42601" && response.position().is_none()
-            || response.message().starts_with(REDSHIFT_ROW_ERROR)
-        {
-            QueryError::Row(text)
-        } else if is_one_of(&["08", "25", "40", "53", "55P03", "57", "58"]) {
-            QueryError::Failed(Failure::Unavailable(format!("{address} is unavailable or busy: {text}")))
-        } else {
-            QueryError::Failed(Failure::Refused(format!("{address} refused a request: {text}")))
+        if OUTAGES.iter().any(|start| code.starts_with(start)) {
+            return Failure::Unavailable(format!("{address} is unavailable or busy: {text}")).into();
         }
+        let failure = Failure::Refused(format!("{address} refused a request: {text}"));
+        QueryError { reason: may_be_about_a_row(response).then_some(text), failure }
     }
+}
+
+/// A statement without rows does not reach damaged files, or the privileges that sequences and triggers need.
+fn may_be_about_a_row(error: &DbError) -> bool {
+    let is_about_the_database = match error.code().code() {
+        "XX001" | "XX002" => true,
+        "42501" => matches!(error.routine(), Some("aclcheck_error" | "nextval_internal")),
+        _ => false,
+    };
+    !is_about_the_database && !matches!(error.parsed_severity(), Some(Severity::Fatal | Severity::Panic))
+}
+
+/// Null is empty.
+fn fields(row: &Row) -> Vec<String> {
+    (0..row.len()).map(|at| row.try_get::<_, Option<String>>(at).ok().flatten().unwrap_or_default()).collect()
 }
 
 impl Connection {
@@ -250,7 +268,7 @@ impl Connection {
     ) -> Result<T, QueryError> {
         match self.host.clock().timeout(self.limits.timeout + TIMEOUT_MARGIN, Box::pin(request)).await {
             Ok(result) => result.map_err(|error| self.limits.classify(&error)),
-            Err(_) => Err(QueryError::Failed(self.limits.timed_out())),
+            Err(_) => Err(QueryError::from(self.limits.timed_out())),
         }
     }
 
@@ -263,7 +281,7 @@ impl Connection {
             Product::Postgres => format!(
                 "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {timeout_ms}; \
                  SET LOCAL idle_in_transaction_session_timeout = {timeout_ms}; SET LOCAL extra_float_digits = 3; \
-                 SET CONSTRAINTS ALL IMMEDIATE; \
+                 SET LOCAL jit = off; SET CONSTRAINTS ALL IMMEDIATE; \
                  SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
             ),
         })
@@ -282,24 +300,25 @@ impl Connection {
     ) -> Result<Vec<Vec<String>>, QueryError> {
         let parameters: Vec<_> = texts.iter().map(|text| (text as &(dyn ToSql + Sync), Type::TEXT)).collect();
         let rows = self.request(self.client.query_typed(statement, &parameters)).await?;
-        let fields = |row: &Row| (0..row.len()).map(|at| row.try_get(at).unwrap_or_default()).collect();
         Ok(rows.iter().map(fields).collect())
     }
 
-    /// Runs a statement with one array for each column, and returns whether it has a result.
-    pub(super) async fn query_arrays(
+    /// Like `query`, with arrays of texts as the parameters.
+    pub(super) async fn query_arrays<T: ToSql + Sync>(
         &self,
         statement: &str,
-        columns: &[Vec<Option<String>>],
-    ) -> Result<bool, QueryError> {
+        columns: &[Vec<Option<T>>],
+    ) -> Result<Vec<Vec<String>>, QueryError> {
         let parameters: Vec<_> =
             columns.iter().map(|it| (it as &(dyn ToSql + Sync), Type::TEXT_ARRAY)).collect();
-        Ok(!self.request(self.client.query_typed(statement, &parameters)).await?.is_empty())
+        Ok(self.request(self.client.query_typed(statement, &parameters)).await?.iter().map(fields).collect())
     }
 
     pub(super) async fn copy(&self, statement: &str, lines: Bytes) -> Result<(), QueryError> {
+        // No row is the cause of an error at the start, after which the library closes the connection.
+        let sink = self.request(self.client.copy_in::<_, Bytes>(statement)).await.map_err(Failure::from)?;
         self.request(async {
-            let mut sink = pin!(self.client.copy_in(statement).await?);
+            let mut sink = pin!(sink);
             sink.send(lines).await?;
             sink.finish().await.map(drop)
         })

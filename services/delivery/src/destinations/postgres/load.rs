@@ -6,205 +6,193 @@ use rows::RowError;
 
 use super::catalog::Catalog;
 use super::connection::{Connection, QueryError};
-use super::types::{quoted, text};
+use super::positions::Positions;
+use super::schedule::Schedule;
+use super::statements::{self, Statements};
+use super::step::{Action, Encoder, Shape, Step};
+use super::traits::Traits;
+use super::types::{Product, array};
 use crate::batch::{Batch, share_thread};
-use crate::changes::{Change, Mode};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::tables::cell::{Cell, Kind};
+use crate::destinations::tables::Table;
 use crate::destinations::tables::search::Search;
-use crate::destinations::tables::{Table, TableColumn};
 
 /// The records of one savepoint.
 const ROWS_MAX: usize = 16_384;
 /// Encoded rows are sent when they take this much memory.
 const PENDING_BYTES_MAX: usize = 2 << 20;
-/// The memory of a value in an array, without its text.
-const VALUE_BYTES: usize = 32;
+/// Limits the branches of a sequence, and the shapes that a search remembers.
+const SHAPES_MAX: usize = 64;
+/// The server keeps the plans of a sequence, also if the table was tiny at its start.
+const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off";
 
 pub(super) struct Load<'a> {
     pub(super) connection: &'a Connection,
     pub(super) catalog: &'a Catalog,
     pub(super) table: &'a Table,
     pub(super) batch: &'a Batch,
+    pub(super) positions: Option<&'a Positions>,
+    traits: Traits,
 }
 
-/// Deletes come first, because they may free a unique value.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Action {
-    Delete,
-    /// For a row with unchanged fields, which must exist.
-    Update,
-    Upsert,
-    Copy,
-}
-
-/// The rows of one statement.
-#[derive(Default)]
-struct Group {
-    lines: Vec<u8>,
-    arrays: Vec<Vec<Option<String>>>,
-}
-
-/// By the action and the positions of its columns.
-type Groups = BTreeMap<(Action, Vec<usize>), Group>;
-
-impl From<RowError> for QueryError {
-    fn from(error: RowError) -> QueryError {
-        QueryError::Row(error.0)
+impl<'a> Load<'a> {
+    pub(super) async fn new(
+        connection: &'a Connection,
+        catalog: &'a Catalog,
+        table: &'a Table,
+        batch: &'a Batch,
+    ) -> Result<Load<'a>, Failure> {
+        let traits = match catalog.types.product == Product::Postgres && table.exists() {
+            true => Traits::read(connection, &catalog.table, table).await?,
+            false => Traits::default(),
+        };
+        Ok(Load { connection, catalog, table, batch, positions: None, traits })
     }
-}
 
-impl Load<'_> {
-    pub(super) async fn run(&self, indexes: &[usize]) -> Result<Vec<Rejection>, Failure> {
-        let (mut search, mut rejections) = (Search::new(indexes.len(), ROWS_MAX), Vec::new());
-        self.connection.run("SAVEPOINT attempt").await?;
+    /// If the batch stops at a rejection, the one with the lowest index counts.
+    pub(super) async fn run(&self, mut indexes: &[usize]) -> Result<Vec<Rejection>, Failure> {
+        let mut search = Search::new(indexes.len(), ROWS_MAX);
+        let mut rejections = Vec::new();
+        let mut probed = BTreeSet::new();
+        self.connection.run(&format!("{USE_INDEXES}; SAVEPOINT batch; SAVEPOINT attempt")).await?;
         while let Some(range) = search.range() {
-            match self.attempt(&indexes[range.clone()]).await {
-                Ok(rejected) => {
-                    search.succeeded(&range);
-                    rejections.extend(rejected);
-                    self.connection.run("RELEASE attempt; SAVEPOINT attempt").await?;
+            let Err(error) = self.attempt(&indexes[range.clone()]).await else {
+                search.succeeded(&range);
+                self.connection.run("RELEASE attempt; SAVEPOINT attempt").await?;
+                continue;
+            };
+            let reason = error.reason.ok_or(error.failure)?;
+            self.connection.run("ROLLBACK TO attempt").await?;
+            let Some(at) = search.failed(&range) else { continue };
+            let index = indexes[at];
+            self.probe(index, &mut probed).await?;
+            rejections.push(Rejection { index, reason });
+            if self.batch.stops_at_rejection {
+                let end = self.batch.record_start(index);
+                indexes = &indexes[..indexes.partition_point(|it| *it < end)];
+                if indexes.len() == at {
+                    break;
                 }
-                Err(QueryError::Row(reason)) => {
-                    rejections
-                        .extend(search.failed(&range).map(|at| Rejection { index: indexes[at], reason }));
-                    self.connection.run("ROLLBACK TO attempt").await?;
-                }
-                Err(QueryError::Failed(failure)) => return Err(failure),
+                // The runner retries the whole record, so its earlier rows must not stay.
+                self.connection.run("ROLLBACK TO batch; SAVEPOINT attempt").await?;
+                search = Search::new(indexes.len(), ROWS_MAX);
             }
         }
         Ok(rejections)
     }
 
-    /// Keys are reduced within the attempt, so that the change before a bad one still applies.
-    async fn attempt(&self, indexes: &[usize]) -> Result<Vec<Rejection>, QueryError> {
-        let (batch, changes) = (self.batch, &self.catalog.changes);
-        let (mut groups, mut keys, mut bytes) = (Groups::new(), BTreeSet::new(), 0);
-        let is_append = changes.mode() == Mode::Append;
-        let (latest, rejections) = match is_append {
-            true => Default::default(),
-            false => changes.latest(batch, indexes.iter().copied(), |_, _, _| Ok(())).await,
-        };
-        let appended = indexes.iter().filter(|_| is_append);
-        let appended = appended.map(|index| changes.change(&*batch.decoder, &batch.records[*index]));
-        let resolved = latest.iter().map(|latest| changes.resolve(batch, latest));
-        for (at, change) in appended.chain(resolved).enumerate() {
+    /// Runs the statements of a record without rows. If that fails too, the record is not the cause.
+    async fn probe(&self, index: usize, probed: &mut BTreeSet<Shape>) -> Result<(), QueryError> {
+        let Ok(Step { shape, .. }) = self.step(index) else { return Ok(()) };
+        if shape.action == Action::Truncate || probed.contains(&shape) {
+            return Ok(());
+        }
+        self.admit(&mut Vec::new()).await?;
+        self.send_group(&shape, &[]).await?;
+        probed.extend((probed.len() < SHAPES_MAX).then_some(shape));
+        self.connection.run("ROLLBACK TO attempt").await
+    }
+
+    fn step(&self, index: usize) -> Result<Step, RowError> {
+        let Load { catalog, table, batch, .. } = *self;
+        Encoder { catalog, table, decoder: &*batch.decoder, record: &batch.records[index] }.step()
+    }
+
+    async fn attempt(&self, indexes: &[usize]) -> Result<(), QueryError> {
+        let mut steps = Vec::new();
+        let mut shapes = BTreeSet::new();
+        let mut bytes = 0;
+        for (at, index) in indexes.iter().enumerate() {
             share_thread(at).await;
-            let change = change?;
-            let key = self.loose_key(&change)?;
-            // The statements of the groups do not keep the order of the changes.
-            if bytes >= PENDING_BYTES_MAX || key.as_ref().is_some_and(|key| keys.contains(key)) {
-                self.send(std::mem::take(&mut groups)).await?;
-                (keys, bytes) = (BTreeSet::new(), 0);
+            let step = self.step(*index)?;
+            let truncates = step.shape.action == Action::Truncate;
+            if truncates || bytes >= PENDING_BYTES_MAX || shapes.len() >= SHAPES_MAX {
+                self.send(std::mem::take(&mut steps)).await?;
+                shapes.clear();
+                bytes = 0;
             }
-            keys.extend(key);
-            bytes += self.encode(&change, &mut groups)?;
+            if truncates {
+                self.truncate(step).await?;
+                continue;
+            }
+            if !shapes.contains(&step.shape) {
+                shapes.insert(step.shape.clone());
+            }
+            bytes += step.bytes();
+            steps.push(step);
         }
-        self.send(groups).await?;
-        Ok(rejections)
+        self.send(steps).await
     }
 
-    /// The same for all spellings that the server may take for one key, such as `1.5` and `1.50`.
-    fn loose_key(&self, change: &Change<'_>) -> Result<Option<Vec<String>>, RowError> {
-        let (Change::Upsert { key, .. } | Change::Delete { key }) = change else { return Ok(None) };
-        let cells = self.table.cells(&self.catalog.product, key)?.into_iter().flatten();
-        let loose = |cell| match cell {
-            Cell::Decimal(digits, _) => format!("{digits:?}"),
-            other => text(other).unwrap_or_default().trim_end().to_lowercase(),
-        };
-        Ok(Some(cells.map(loose).collect()))
+    async fn admit(&self, steps: &mut Vec<Step>) -> Result<(), QueryError> {
+        match self.positions {
+            Some(positions) => positions.admit(self.connection, &self.batch.plan, steps).await,
+            None => Ok(()),
+        }
     }
 
-    /// Returns the memory that the row takes.
-    fn encode(&self, change: &Change<'_>, groups: &mut Groups) -> Result<usize, RowError> {
-        let (action, row, unchanged) = match change {
-            Change::Skip => return Ok(0),
-            Change::Append { row, .. } => (Action::Copy, row, &[][..]),
-            Change::Delete { key } => (Action::Delete, key, &[][..]),
-            Change::Upsert { row, unchanged, .. } if unchanged.is_empty() => (Action::Upsert, row, &[][..]),
-            Change::Upsert { row, unchanged, .. } => (Action::Update, row, &unchanged[..]),
+    /// `TRUNCATE` would block readers, need another privilege, and remove newer rows from other partitions.
+    async fn truncate(&self, step: Step) -> Result<(), QueryError> {
+        let mut steps = vec![step];
+        self.admit(&mut steps).await?;
+        let Some(step) = steps.first().filter(|_| self.table.exists()) else { return Ok(()) };
+        let delete = match self.positions {
+            Some(positions) => {
+                positions.truncate(&self.catalog.table, self.table, &self.batch.plan, step.position)
+            }
+            None => format!("DELETE FROM {}", self.catalog.table),
         };
-        let mut cells = self.table.cells(&self.catalog.product, row)?;
-        let is_sent = |at: &usize| {
-            let column = &self.table.columns[*at];
-            let becomes_null =
-                || action != Action::Delete && !column.has_default && !unchanged.contains(&column.name);
-            column.kind != Kind::Unwritable && (cells[*at].is_some() || becomes_null())
-        };
-        let positions: Vec<_> = (0..cells.len()).filter(is_sent).collect();
-        if positions.is_empty() {
-            return Err(RowError("the record has no field that a column can store".to_owned()));
-        }
-        let texts: Vec<_> = positions.iter().map(|at| cells[*at].take().and_then(text)).collect();
-        let bytes = texts.iter().map(|text| VALUE_BYTES + text.as_deref().map_or(0, str::len)).sum();
-        let group = groups.entry((action, positions)).or_default();
-        if action == Action::Copy {
-            texts.iter().for_each(|text| write_field(text.as_deref(), &mut group.lines));
-            group.lines.pop();
-            group.lines.push(b'\n');
-        } else {
-            group.arrays.resize_with(texts.len(), Vec::new);
-            group.arrays.iter_mut().zip(texts).for_each(|(array, text)| array.push(text.map(String::from)));
-        }
-        Ok(bytes)
+        self.connection.run(&format!("SET LOCAL enable_seqscan TO DEFAULT; {delete}; {USE_INDEXES}")).await
     }
 
-    async fn send(&self, groups: Groups) -> Result<(), QueryError> {
-        for ((action, positions), group) in groups {
-            let columns: Vec<_> = positions.iter().map(|at| &self.table.columns[*at]).collect();
-            let statement = self.statement(action, &columns);
-            if action == Action::Copy {
-                self.connection.copy(&statement, group.lines.into()).await?;
-            } else if self.connection.query_arrays(&statement, &group.arrays).await? {
-                let reason =
-                    "the record has a placeholder for an unchanged value, but the table has no such row";
-                return Err(QueryError::Row(reason.to_owned()));
+    async fn send(&self, mut steps: Vec<Step>) -> Result<(), QueryError> {
+        if steps.is_empty() {
+            return Ok(());
+        }
+        self.admit(&mut steps).await?;
+        let schedule = Schedule::new(&steps, self.table, &self.traits);
+        for (shape, steps) in &schedule.groups {
+            self.send_group(shape, steps).await?;
+        }
+        self.send_sequence(&schedule.sequence).await
+    }
+
+    fn statements<'s>(&'s self, shape: &'s Shape) -> Statements<'s> {
+        Statements { catalog: self.catalog, table: self.table, traits: &self.traits, shape }
+    }
+
+    async fn send_group(&self, shape: &Shape, steps: &[&Step]) -> Result<(), QueryError> {
+        if shape.action == Action::Append && self.traits.takes_copy {
+            let mut lines = Vec::new();
+            for step in steps {
+                step.texts.iter().for_each(|text| write_field(text.as_deref(), &mut lines));
+                lines.pop();
+                lines.push(b'\n');
+            }
+            return self.connection.copy(&self.statements(shape).copy(), lines.into()).await;
+        }
+        let arrays: Vec<Vec<_>> = (0..shape.columns.len())
+            .map(|at| steps.iter().map(|step| step.texts[at].as_deref()).collect())
+            .collect();
+        for statement in self.statements(shape).for_arrays() {
+            if !self.connection.query_arrays(&statement, &arrays).await?.is_empty() {
+                return Err(RowError(statements::NO_ROW.to_owned()).into());
             }
         }
         Ok(())
     }
 
-    /// Keyed rows arrive as arrays, which need no temporary table. Only an update of a missing row has a result.
-    fn statement(&self, action: Action, columns: &[&TableColumn]) -> String {
-        let table = &self.catalog.table;
-        let list = |item: &dyn Fn(usize, &TableColumn) -> Option<String>, separator| {
-            let items: Vec<_> = columns.iter().enumerate().filter_map(|(at, it)| item(at + 1, it)).collect();
-            items.join(separator)
-        };
-        let names = list(&|_, it| Some(quoted(&it.name)), ", ");
-        if action == Action::Copy {
-            return format!("COPY {table} ({names}) FROM STDIN");
+    async fn send_sequence(&self, steps: &[&Step]) -> Result<(), QueryError> {
+        if steps.is_empty() {
+            return Ok(());
         }
-        let is_key = |column: &TableColumn| self.table.key.contains(&column.name);
-        let source = format!(
-            "(SELECT {} FROM unnest({}) AS u ({names})) AS s",
-            list(&|_, it| Some(format!("{0}::{1} AS {0}", quoted(&it.name), it.cast)), ", "),
-            list(&|number, _| Some(format!("${number}")), ", "),
-        );
-        let same_key = list(&|_, it| is_key(it).then(|| format!("t.{0} = s.{0}", quoted(&it.name))), " AND ");
-        let set =
-            |from| list(&|_, it| (!is_key(it)).then(|| format!("{0} = {from}.{0}", quoted(&it.name))), ", ");
-        match action {
-            Action::Update => {
-                let missing =
-                    format!("SELECT FROM {source} WHERE NOT EXISTS (SELECT FROM {table} t WHERE {same_key})");
-                match set("s") {
-                    set if set.is_empty() => format!("{missing} LIMIT 1"),
-                    set => format!(
-                        "WITH w AS (UPDATE {table} t SET {set} FROM {source} WHERE {same_key}) {missing} LIMIT 1"
-                    ),
-                }
-            }
-            Action::Upsert => {
-                let (key, set) = (list(&|_, it| is_key(it).then(|| quoted(&it.name)), ", "), set("excluded"));
-                let update = if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {set}") };
-                format!(
-                    "INSERT INTO {table} AS t ({names}) OVERRIDING SYSTEM VALUE SELECT * FROM {source} \
-                     ON CONFLICT ({key}) DO {update}"
-                )
-            }
-            _ => format!("DELETE FROM {table} t USING {source} WHERE {same_key}"),
-        }
+        let shapes: BTreeSet<_> = steps.iter().map(|step| &step.shape).collect();
+        let numbers: BTreeMap<_, _> = shapes.iter().copied().zip(0_usize..).collect();
+        let branches = steps.iter().map(|step| Some(numbers[&step.shape].to_string())).collect();
+        let texts = steps.iter().map(|step| Some(array(step.texts.iter().map(Option::as_deref)))).collect();
+        let block = statements::sequence(shapes.iter().map(|shape| self.statements(shape).for_one_step()));
+        self.connection.query_arrays::<String>(statements::DECLARE_STEPS, &[branches, texts]).await?;
+        self.connection.run(&block).await
     }
 }
 

@@ -1,16 +1,21 @@
-//! The table that has the last batch of each task, and that batch's rejections.
+//! The table that has the last batch of each task, and that batch's rejections and offsets.
+//!
+//! The rows of task `n` have the format of release 0.2. `Details` is in those of task `-1 - n`, which it does not read.
 
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 
-use super::catalog::{TableName, begin_definition};
+use super::catalog::TableName;
 use super::connection::Connection;
 use super::types::Product;
-use crate::batch::{Batch, Plan};
+use crate::batch::{Batch, Plan, Record};
 use crate::destination::{Failure, Rejection};
 use crate::destinations::payload::{batch_id, guid};
 
+const COLUMNS: &str = "delivery_id varchar(36), task bigint, part integer, name varchar(1024), batch bigint NOT NULL, \
+    batch_id varchar(36), rejections varchar(65535), PRIMARY KEY (delivery_id, task, part)";
 /// Longer rejections take several rows, because a text in Redshift has at most 65,535 bytes.
 const PART_BYTES_MAX: usize = 60_000;
 
@@ -20,6 +25,37 @@ pub(super) struct Progress {
     pub(super) delivery: String,
 }
 
+/// What the table says about a batch.
+pub(super) enum State {
+    /// The task has not written under this delivery id.
+    First,
+    Next,
+    Committed(Vec<Rejection>),
+}
+
+/// The partition, the offset and the reason. An index would change if compaction removes records after the commit.
+type StoredRejection = (i32, i64, String);
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Details {
+    /// The first offset of each partition that the table lacks.
+    offsets: BTreeMap<i32, i64>,
+    /// `Record::part` of each rejection.
+    parts: Vec<Option<u32>>,
+    /// The records after the rejection were not written.
+    is_stopped: bool,
+}
+
+fn details_task(plan: &Plan) -> i64 {
+    -1 - i64::from(plan.task)
+}
+
+/// Also selects the rows of `Details`.
+fn full_condition(plan: &Plan) -> String {
+    format!("delivery_id = '{}' AND task IN ({}, {})", plan.delivery_id, plan.task, details_task(plan))
+}
+
 /// The text of an id has only letters, digits, `-` and `_`.
 fn condition(plan: &Plan) -> String {
     format!("delivery_id = '{}' AND task = {}", plan.delivery_id, plan.task)
@@ -27,35 +63,35 @@ fn condition(plan: &Plan) -> String {
 
 impl Progress {
     pub(super) async fn create(&self, connection: &Connection) -> Result<(), Failure> {
-        // `IF NOT EXISTS` alone needs the privilege to create tables.
-        if !self.table.exists(connection).await? {
-            begin_definition(self.product, connection).await?;
-            let statement = format!(
-                "CREATE TABLE IF NOT EXISTS {} (delivery_id varchar(36), task bigint, part integer, name varchar(1024), \
-                 batch bigint NOT NULL, batch_id varchar(36), rejections varchar(65535), \
-                 PRIMARY KEY (delivery_id, task, part)); COMMIT",
-                self.table
-            );
-            connection.run(&statement).await?;
-        }
-        Ok(())
+        self.table.create(connection, COLUMNS).await
     }
 
-    /// Waits for other transactions of the task. Returns the rejections if the batch is already committed.
-    pub(super) async fn lock(
-        &self,
-        connection: &Connection,
-        batch: &Batch,
-    ) -> Result<Option<Vec<Rejection>>, Failure> {
-        let (table, number, condition) = (&self.table, batch.plan.number, condition(&batch.plan));
+    /// Waits for other transactions of the task.
+    pub(super) async fn lock(&self, connection: &Connection, batch: &Batch) -> Result<State, Failure> {
+        let table = &self.table;
+        let number = batch.plan.number;
+        let condition = condition(&batch.plan);
         match self.product {
             Product::Postgres => lock_task(connection, &condition).await?,
             Product::Redshift => connection.run(&format!("LOCK {table}")).await?,
         }
-        let statement =
-            format!("SELECT batch::text, rejections, batch_id FROM {table} WHERE {condition} ORDER BY part");
-        let parts = connection.query(&statement, &[]).await?;
-        let Some(first) = parts.first() else { return Ok(None) };
+        let statement = format!(
+            "SELECT batch::text, rejections, batch_id, task::text FROM {table} WHERE {} ORDER BY part",
+            full_condition(&batch.plan)
+        );
+        let rows = connection.query(&statement, &[]).await?;
+        let (details, parts): (Vec<_>, Vec<_>) =
+            rows.iter().partition(|row| row.last().is_some_and(|task| task.starts_with('-')));
+        let Some(first) = parts.first() else { return Ok(State::First) };
+        // Release 0.2 leaves the details of an earlier batch.
+        let json = |rows: &[&Vec<String>]| -> String {
+            rows.iter()
+                .filter(|row| row.get(2) == first.get(2))
+                .filter_map(|row| row.get(1))
+                .map(String::as_str)
+                .collect()
+        };
+        let details: Details = serde_json::from_str(&json(&details)).unwrap_or_default();
         let damaged = || Failure::Refused(format!("the rows of {table} with {condition} are damaged"));
         let last: u64 = first.first().and_then(|it| it.parse().ok()).ok_or_else(damaged)?;
         // A former owner also gets this error, and then notices that it is fenced.
@@ -66,25 +102,24 @@ impl Progress {
                  {condition}"
             )));
         }
-        if number - last > 1 {
-            return Err(Failure::Refused(format!(
-                "the database lacks the batches {} to {}, for example after a restore: reset the delivery, or accept \
-                 the gap with DELETE FROM {table} WHERE {condition}",
+        if number - last > 1 && !batch.is_sparse {
+            let gap = format!(
+                "the database lacks the batches {} to {}, for example after a restore",
                 last + 1,
                 number - 1
+            );
+            if !details.offsets.is_empty() {
+                return Err(Failure::Behind(gap, details.offsets));
+            }
+            return Err(Failure::Refused(format!(
+                "{gap}: reset the delivery, or accept the gap with DELETE FROM {table} WHERE {condition}"
             )));
         }
         if last < number {
-            return Ok(None);
+            return Ok(State::Next);
         }
-        let json: String = parts.iter().filter_map(|part| part.get(1)).map(String::as_str).collect();
-        let stored: Vec<(i32, i64, String)> = serde_json::from_str(&json).map_err(|_| damaged())?;
-        // By offset, because compaction may have removed records since the commit.
-        let mut reasons: BTreeMap<_, _> = stored.into_iter().map(|it| ((it.0, it.1), it.2)).collect();
-        let rejections = batch.records.iter().enumerate().filter_map(|(index, record)| {
-            Some(Rejection { index, reason: reasons.remove(&(record.partition, record.offset))? })
-        });
-        Ok(Some(rejections.collect()))
+        let stored = serde_json::from_str(&json(&parts)).map_err(|_| damaged())?;
+        Ok(State::Committed(details.rejections(stored, batch)))
     }
 
     pub(super) async fn store(
@@ -93,18 +128,30 @@ impl Progress {
         batch: &Batch,
         rejections: &[Rejection],
     ) -> Result<(), Failure> {
-        let (table, Plan { delivery_id, task, number, .. }) = (&self.table, &batch.plan);
-        let (records, id) = (&batch.records, guid(batch_id(&batch.plan)));
-        let stored: Vec<_> = rejections
+        let Batch { plan, records, .. } = batch;
+        let stored: Vec<StoredRejection> = rejections
             .iter()
-            .map(|it| (records[it.index].partition, records[it.index].offset, &it.reason))
+            .map(|it| (records[it.index].partition, records[it.index].offset, it.reason.clone()))
             .collect();
-        let json = ascii(&serde_json::to_string(&stored).expect("numbers and strings are valid JSON"));
-        connection.run(&format!("DELETE FROM {table} WHERE {}", condition(&batch.plan))).await?;
+        connection.run(&format!("DELETE FROM {} WHERE {}", self.table, full_condition(plan))).await?;
+        self.insert(connection, plan, plan.task.into(), &ascii_json(&stored)).await?;
+        self.insert(connection, plan, details_task(plan), &ascii_json(&Details::new(batch, rejections))).await
+    }
+
+    async fn insert(
+        &self,
+        connection: &Connection,
+        plan: &Plan,
+        task: i64,
+        json: &str,
+    ) -> Result<(), Failure> {
+        let Plan { delivery_id, number, .. } = plan;
+        let id = guid(batch_id(plan));
         for (part, start) in (0..json.len()).step_by(PART_BYTES_MAX).enumerate() {
             let statement = format!(
-                "INSERT INTO {table} (delivery_id, task, part, name, batch, batch_id, rejections) \
-                 VALUES ('{delivery_id}', {task}, {part}, $1, {number}, '{id}', $2)"
+                "INSERT INTO {} (delivery_id, task, part, name, batch, batch_id, rejections) \
+                 VALUES ('{delivery_id}', {task}, {part}, $1, {number}, '{id}', $2)",
+                self.table
             );
             connection
                 .query(&statement, &[&self.delivery, &json[start..json.len().min(start + PART_BYTES_MAX)]])
@@ -114,8 +161,49 @@ impl Progress {
     }
 }
 
-/// The same JSON in characters that every encoding of a database has.
-fn ascii(json: &str) -> String {
+impl Details {
+    fn new(batch: &Batch, rejections: &[Rejection]) -> Details {
+        let stop = rejections.first().filter(|_| batch.stops_at_rejection);
+        let mut offsets = batch.starts.clone();
+        match stop {
+            Some(stop) => offsets.extend(batch.ends_before(stop.index)),
+            None => {
+                offsets.extend(batch.plan.offsets.iter().map(|(partition, range)| (*partition, range.end)))
+            }
+        }
+        let parts = rejections.iter().map(|it| batch.records[it.index].part()).collect();
+        Details { offsets, parts, is_stopped: stop.is_some() }
+    }
+
+    /// Those of a batch that is repeated.
+    fn rejections(&self, stored: Vec<StoredRejection>, batch: &Batch) -> Vec<Rejection> {
+        let parts = self.parts.iter().copied().chain(std::iter::repeat(None));
+        let mut reasons: BTreeMap<_, _> =
+            stored.into_iter().zip(parts).map(|(it, part)| ((it.0, it.1, part), it.2)).collect();
+        let rejections = batch.records.iter().enumerate().filter_map(|(index, record)| {
+            let part = record.part().filter(|_| !self.parts.is_empty());
+            Some(Rejection { index, reason: reasons.remove(&(record.partition, record.offset, part))? })
+        });
+        let mut rejections: Vec<_> = rejections.collect();
+        if self.is_stopped && rejections.is_empty() {
+            let is_unwritten =
+                |it: &Record| self.offsets.get(&it.partition).is_none_or(|end| it.offset >= *end);
+            let reason = "the batch ended at an earlier record, which the topic no longer has".to_owned();
+            rejections
+                .extend(batch.records.iter().position(is_unwritten).map(|index| Rejection { index, reason }));
+        }
+        rejections
+    }
+}
+
+/// The key of an advisory lock. Releases must agree on it.
+pub(super) fn lock_key(name: &str) -> u64 {
+    digest(&SHA256, name.as_bytes()).as_ref()[..7].iter().fold(0, |key, byte| key << 8 | u64::from(*byte))
+}
+
+/// JSON in characters that every encoding of a database has.
+fn ascii_json(value: &impl Serialize) -> String {
+    let json = serde_json::to_string(value).expect("numbers and strings are valid JSON");
     let mut ascii = String::with_capacity(json.len());
     for unit in json.encode_utf16() {
         match u8::try_from(unit) {
@@ -129,8 +217,7 @@ fn ascii(json: &str) -> String {
 /// A former owner that froze in the middle of `COPY` would keep the lock, because no time-out of the server ends that
 /// wait. Its session is ended when it has been silent for longer than a request may take.
 async fn lock_task(connection: &Connection, task: &str) -> Result<(), Failure> {
-    let hash = digest(&SHA256, task.as_bytes());
-    let key = hash.as_ref()[..7].iter().fold(0_u64, |key, byte| key << 8 | u64::from(*byte));
+    let key = lock_key(task);
     if connection
         .query(&format!("SELECT ''::text WHERE pg_try_advisory_xact_lock({key})"), &[])
         .await?

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::connection::QueryError;
 use super::load::Load;
+use super::settings::{IAM_ROLE, STAGING_REGION, STAGING_URL};
 use super::types::text;
 use crate::batch::share_thread;
 use crate::changes::Change;
@@ -52,15 +53,15 @@ fn unavailable(error: StoreError) -> Failure {
 
 impl Staging {
     pub(super) fn new(options: &mut Options, context: &Context) -> Result<Staging, SettingError> {
-        let url = options.required("staging.url")?.trim_end_matches('/').to_owned();
+        let url = options.get(&STAGING_URL)?.trim_end_matches('/').to_owned();
         context.allowed.check(&url)?;
         literal("staging.url", &url)?;
         if !url.starts_with("s3://") {
             return Err(SettingError::invalid("staging.url", "must start with s3://"));
         }
-        let role = options.text("iam.role").map(|role| literal("iam.role", &role)).transpose()?;
+        let role = options.find(&IAM_ROLE)?.map(|role| literal("iam.role", &role)).transpose()?;
         let mut access = format!("IAM_ROLE {}", role.as_deref().unwrap_or("default"));
-        if let Some(region) = options.text("staging.region") {
+        if let Some(region) = options.find(&STAGING_REGION)? {
             access += &format!(" REGION {}", literal("staging.region", &region)?);
         }
         let bucket = (context.open_bucket)(&url, &objects::credentials(options))?;
@@ -75,27 +76,34 @@ impl Staging {
 
     /// Returns the rows that the server rejects. It stores nothing, and must be called outside of a transaction.
     pub(super) async fn search(&self, load: &Load<'_>, indexes: &[usize]) -> Result<Vec<Rejection>, Failure> {
-        let (mut search, mut rejections) = (Search::new(indexes.len(), indexes.len()), Vec::new());
-        while let Some(range) = search.range() {
-            load.connection.begin().await?;
-            match self.load(load, &indexes[range.clone()]).await {
-                Ok(_) => search.succeeded(&range),
-                Err(QueryError::Row(reason)) => {
+        // If an empty object fails too, no row is the cause.
+        self.try_rows(load, &[]).await?;
+        let mut search = Search::new(indexes.len(), indexes.len());
+        let mut rejections = Vec::new();
+        while let Some(range) =
+            search.range().filter(|_| rejections.is_empty() || !load.batch.stops_at_rejection)
+        {
+            match self.try_rows(load, &indexes[range.clone()]).await {
+                Ok(()) => search.succeeded(&range),
+                Err(QueryError { reason, failure }) => {
+                    let reason = reason.ok_or(failure)?;
                     rejections
                         .extend(search.failed(&range).map(|at| Rejection { index: indexes[at], reason }));
                 }
-                Err(QueryError::Failed(failure)) => return Err(failure),
             }
-            load.connection.run("ROLLBACK").await?;
         }
         Ok(rejections)
     }
 
-    pub(super) async fn load(
-        &self,
-        load: &Load<'_>,
-        indexes: &[usize],
-    ) -> Result<Vec<Rejection>, QueryError> {
+    async fn try_rows(&self, load: &Load<'_>, indexes: &[usize]) -> Result<(), QueryError> {
+        load.connection.begin().await.map_err(Failure::from)?;
+        let result = self.load(load, indexes).await;
+        load.connection.run("ROLLBACK").await.map_err(Failure::from)?;
+        result
+    }
+
+    /// The records must have passed `check`.
+    pub(super) async fn load(&self, load: &Load<'_>, indexes: &[usize]) -> Result<(), QueryError> {
         let mut keys = Vec::new();
         let result = self.copy(load, indexes, &mut keys).await;
         if let Err(error) = self.bucket.delete(&keys).await {
@@ -109,27 +117,24 @@ impl Staging {
         load: &Load<'_>,
         indexes: &[usize],
         keys: &mut Vec<String>,
-    ) -> Result<Vec<Rejection>, QueryError> {
+    ) -> Result<(), QueryError> {
         let plan = &load.batch.plan;
         // Each attempt has its own objects, so that a former owner cannot replace or delete them.
         let attempt = self.host.entropy().u64();
         let prefix = format!("{}-{}-{}-{attempt:016x}", plan.delivery_id, plan.task, plan.number);
-        let (mut lines, mut rejections) = (Vec::new(), Vec::new());
-        for (at, &index) in indexes.iter().enumerate() {
-            share_thread(index).await;
-            match line(load, index) {
-                Ok(line) => lines.extend(line),
-                Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
+        let mut rest = indexes.iter();
+        while keys.is_empty() || !rest.as_slice().is_empty() {
+            let mut lines = Vec::new();
+            while lines.len() < OBJECT_BYTES_MAX
+                && let Some(&index) = rest.next()
+            {
+                share_thread(index).await;
+                lines.extend(line(load, index)?);
             }
-            if lines.len() >= OBJECT_BYTES_MAX || at + 1 == indexes.len() && !lines.is_empty() {
-                let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-                let object = encoder.write_all(&std::mem::take(&mut lines)).and_then(|()| encoder.finish());
-                let key = format!("{prefix}-{}.json.gz", keys.len());
-                self.put(key, object.expect("a vector accepts every write"), keys).await?;
-            }
-        }
-        if keys.is_empty() {
-            return Ok(rejections);
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            let object = encoder.write_all(&lines).and_then(|()| encoder.finish());
+            let key = format!("{prefix}-{}.json.gz", keys.len());
+            self.put(key, object.expect("a vector accepts every write"), keys).await?;
         }
         let (url, table, access) = (&self.url, &load.catalog.table, &self.access);
         let entries: Vec<_> =
@@ -139,23 +144,35 @@ impl Staging {
             "COPY {table} FROM '{url}/{prefix}.manifest' {access} MANIFEST FORMAT AS JSON 'auto' GZIP \
              DATEFORMAT 'auto' TIMEFORMAT 'auto' COMPUPDATE OFF"
         );
-        load.connection.run(&statement).await?;
-        Ok(rejections)
+        load.connection.run(&statement).await
     }
 
     async fn put(&self, key: String, bytes: Vec<u8>, keys: &mut Vec<String>) -> Result<(), QueryError> {
         keys.push(key.clone());
         let written = self.bucket.put(&key, bytes.into(), Condition::Always).await;
-        written.map(drop).map_err(|error| QueryError::Failed(unavailable(error)))
+        written.map(drop).map_err(|error| unavailable(error).into())
     }
+}
+
+/// The records that the server is certain to reject.
+pub(super) async fn check(load: &Load<'_>, indexes: &[usize]) -> Vec<Rejection> {
+    let mut rejections = Vec::new();
+    for &index in indexes {
+        share_thread(index).await;
+        rejections.extend(line(load, index).err().map(|RowError(reason)| Rejection { index, reason }));
+    }
+    rejections
 }
 
 /// A record as a JSON object with the names of the columns.
 fn line(load: &Load<'_>, index: usize) -> Result<Vec<u8>, RowError> {
-    let change = load.catalog.changes.change(&*load.batch.decoder, &load.batch.records[index])?;
+    let Load { catalog, batch, .. } = load;
+    let record = &batch.records[index];
+    let change = catalog.rules.changes.change(&*batch.decoder, record)?;
     let Change::Append { row, .. } = &change else { return Ok(Vec::new()) };
     let mut line = vec![b'{'];
-    for (column, cell) in load.table.columns.iter().zip(load.table.cells(&load.catalog.product, row)?) {
+    let cells = load.table.cells(&catalog.types, &catalog.rules, row, batch.decoder.has_schema(record))?;
+    for (column, cell) in load.table.columns.iter().zip(cells) {
         let (kind, is_required) = match &column.kind {
             Kind::Nullable(kind) => (&**kind, false),
             kind => (kind, !column.has_default),

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::settings::{SSL_CA, SSL_MODE};
 use crate::destination::Context;
+use crate::destinations::endpoint::trusted_roots;
 use crate::options::{Options, SettingError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SslMode {
+pub(crate) enum SslMode {
     VerifyFull,
     VerifyCa,
     Require,
@@ -26,17 +27,11 @@ pub(super) fn config(
     context: &Context,
     is_loopback: bool,
 ) -> Result<Option<Arc<ClientConfig>>, SettingError> {
-    let authorities = options.text("ssl.ca.pem");
-    let mut modes = [
-        ("verify-full", SslMode::VerifyFull),
-        ("verify-ca", SslMode::VerifyCa),
-        ("require", SslMode::Require),
-        ("disable", SslMode::Disable),
-    ];
-    if is_loopback && authorities.is_none() {
-        modes.rotate_right(1);
-    }
-    let mode = options.choice("ssl.mode", &modes)?;
+    let authorities = options.find(&SSL_CA)?;
+    let mode = match is_loopback && authorities.is_none() {
+        true => options.find(&SSL_MODE)?.unwrap_or(SslMode::Disable),
+        false => options.get(&SSL_MODE)?,
+    };
     let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = match (mode, authorities) {
         (SslMode::Disable, None) => return Ok(None),
@@ -56,10 +51,7 @@ pub(super) fn config(
             return Ok(Some(Arc::new(config)));
         }
         (_, Some(pem)) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(
-                CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok),
-            );
+            let roots = trusted_roots(&pem)?;
             let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
             Some(
                 chain.build().map_err(|_| {

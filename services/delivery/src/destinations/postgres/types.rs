@@ -3,11 +3,15 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use rows::Type;
+use rows::{Type, Value};
 
-use crate::destinations::tables::cell::{Cell, Kind};
-use crate::destinations::tables::{Dialect, NameError};
+use super::values::Target;
+use crate::changes::Decimals;
+use crate::destinations::tables::cell::{Cell, Converted, Kind};
+use crate::destinations::tables::{Dialect, NameError, Reading, Rules, TableColumn};
 
+/// The types that a schema may name. The name becomes part of a statement.
+const SOURCE_TYPES: [&str; 6] = ["json", "numeric", "interval", "time with time zone", "bit varying", "xml"];
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 const REDSHIFT_SYSTEM_COLUMNS: [&str; 3] = ["oid", "insertxid", "deletexid"];
 
@@ -21,7 +25,39 @@ pub(super) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
+/// A string that does not depend on `standard_conforming_strings`. Only for PostgreSQL.
+pub(super) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+/// A part of an array or of an `hstore`.
+pub(super) fn element(text: Option<&str>) -> String {
+    text.map_or_else(
+        || "NULL".to_owned(),
+        |it| format!("\"{}\"", it.replace('\\', "\\\\").replace('"', "\\\"")),
+    )
+}
+
+pub(super) fn array(texts: impl Iterator<Item = Option<impl AsRef<str>>>) -> String {
+    let elements: Vec<_> = texts.map(|text| element(text.as_ref().map(AsRef::as_ref))).collect();
+    format!("{{{}}}", elements.join(","))
+}
+
+/// The name of a type, and the numbers in its parentheses.
+pub(super) fn split_type(sql_type: &str) -> (String, Vec<i64>) {
+    let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
+    let (numbers, tail) = rest.split_once(')').unwrap_or_default();
+    (format!("{head}{tail}"), numbers.split(',').filter_map(|it| it.trim().parse().ok()).collect())
+}
+
 impl Product {
+    pub(super) fn folded(self, name: &str) -> Cow<'_, str> {
+        match self {
+            Product::Postgres => Cow::Borrowed(name),
+            Product::Redshift => Cow::Owned(name.to_ascii_lowercase()),
+        }
+    }
+
     /// The server would shorten a long name silently.
     pub(super) fn check_identifier(self, name: &str) -> Result<(), NameError> {
         let bytes_max = if self == Product::Postgres { 63 } else { 127 };
@@ -30,13 +66,11 @@ impl Product {
     }
 
     fn scalar_kind(self, sql_type: &str) -> Kind {
-        let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
-        let (numbers, tail) = rest.split_once(')').unwrap_or_default();
-        let numbers: Vec<i64> = numbers.split(',').filter_map(|it| it.trim().parse().ok()).collect();
+        let (name, numbers) = split_type(sql_type);
         let length = numbers.first().map_or(usize::MAX, |length| *length as usize);
         let digits = length.min(6) as u32;
         let is_redshift = self == Product::Redshift;
-        match &*format!("{head}{tail}") {
+        match &*name {
             "boolean" => Kind::Boolean,
             "smallint" => Kind::Integer { bytes: 2, is_signed: true },
             "integer" => Kind::Integer { bytes: 4, is_signed: true },
@@ -54,7 +88,7 @@ impl Product {
             "date" => Kind::Date { years: 1..=9999, bytes: 4 },
             "time without time zone" => Kind::Time { digits },
             "timestamp without time zone" | "timestamp with time zone" => {
-                Kind::Timestamp { years: 1..=9999, digits, bytes: 8 }
+                Kind::Timestamp { years: 1..=9999, digits, bytes: 8, zone: None }
             }
             "uuid" => Kind::Uuid,
             "json" | "jsonb" | "super" => Kind::Json,
@@ -63,25 +97,57 @@ impl Product {
     }
 }
 
-impl Dialect for Product {
-    fn column_name<'a>(&self, field: &'a str) -> Cow<'a, str> {
-        match self {
-            Product::Postgres => Cow::Borrowed(field),
-            Product::Redshift => Cow::Owned(field.to_ascii_lowercase()),
+/// The dialect of one delivery.
+pub(super) struct Types {
+    pub(super) product: Product,
+    pub(super) is_debezium: bool,
+    pub(super) has_new_defaults: bool,
+    pub(super) decimals: Decimals,
+}
+
+impl Types {
+    pub(super) fn new(product: Product, rules: &Rules) -> Types {
+        Types {
+            product,
+            is_debezium: rules.is_debezium(),
+            has_new_defaults: rules.has_new_defaults,
+            decimals: rules.changes.decimals(),
         }
+    }
+
+    fn has_arrays_of(&self, element: &Type) -> bool {
+        let is_nested = matches!(element, Type::Json | Type::List(_) | Type::Map(_) | Type::Struct(_));
+        self.product == Product::Postgres && self.has_new_defaults && !is_nested
+    }
+}
+
+/// The digits before and after the point, for the types of exact numbers that limit them.
+fn places(sql_type: &str) -> Option<(i64, i64)> {
+    let (name, numbers) = split_type(sql_type);
+    match (&*name, &numbers[..]) {
+        ("integer", _) => Some((10, 0)),
+        ("bigint", _) => Some((19, 0)),
+        ("numeric", &[precision, scale]) => Some((precision - scale, scale)),
+        _ => None,
+    }
+}
+
+impl Dialect for Types {
+    fn column_name<'a>(&self, field: &'a str) -> Cow<'a, str> {
+        self.product.folded(field)
     }
 
     fn check_name(&self, name: &str) -> Result<(), NameError> {
         if SYSTEM_COLUMNS.contains(&name)
-            || *self == Product::Redshift && REDSHIFT_SYSTEM_COLUMNS.contains(&name)
+            || self.product == Product::Redshift && REDSHIFT_SYSTEM_COLUMNS.contains(&name)
         {
             return Err(NameError::SystemColumn);
         }
-        self.check_identifier(name)
+        self.product.check_identifier(name)
     }
 
     fn new_type(&self, kind: Option<&Type>, _: bool) -> String {
-        let choose = |postgres, redshift| if *self == Product::Postgres { postgres } else { redshift };
+        let choose = |postgres, redshift| if self.product == Product::Postgres { postgres } else { redshift };
         let name = match kind {
             None => choose("numeric", "double precision"),
             Some(Type::Boolean) => "boolean",
@@ -97,6 +163,9 @@ impl Dialect for Product {
             Some(Type::String) => choose("text", "character varying(65535)"),
             Some(Type::Uuid) => choose("uuid", "character varying(36)"),
             Some(Type::Bytes) => choose("bytea", "varbyte(1024000)"),
+            Some(Type::List(element)) if self.has_arrays_of(&element.kind) => {
+                return self.new_type(Some(&element.kind), false) + "[]";
+            }
             Some(Type::Json | Type::List(_) | Type::Map(_) | Type::Struct(_)) => {
                 choose("jsonb", "character varying(65535)")
             }
@@ -109,16 +178,52 @@ impl Dialect for Product {
             // The server's types have one pair of brackets for any number of dimensions.
             Some(element) if element.ends_with("[]") => Kind::Unwritable,
             Some(element) => Kind::Array(Box::new(self.kind(element))),
-            None => self.scalar_kind(sql_type),
+            None if self.is_debezium => self.product.scalar_kind(sql_type).for_debezium(),
+            None => self.product.scalar_kind(sql_type),
         }))
     }
 
-    fn keeps_values(&self) -> bool {
-        true
+    fn source_type(&self, name: &str, kind: &Type) -> Option<String> {
+        let brackets = if matches!(kind, Type::List(_)) { "[]" } else { "" };
+        (self.product == Product::Postgres && SOURCE_TYPES.contains(&name))
+            .then(|| format!("{name}{brackets}"))
+    }
+
+    fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
+        match self.product {
+            Product::Postgres => {
+                Target { types: self, sql_type: &column.sql_type, kind: &column.kind, reading }.cell(value)
+            }
+            Product::Redshift => column.kind.cell(value, reading.rounds),
+        }
+    }
+
+    /// The server must convert a stored value to what a delivery would write into the new type. That does not hold
+    /// for the text of a float or a timestamp.
+    fn common_type(&self, stored: &str, wanted: &str) -> Option<String> {
+        if let Some((stored, wanted)) = stored.strip_suffix("[]").zip(wanted.strip_suffix("[]")) {
+            return Some(self.common_type(stored, wanted)? + "[]");
+        }
+        let is_wider = match (stored, wanted) {
+            _ if self.product == Product::Redshift => false,
+            ("integer", "bigint") | ("integer" | "real", "double precision") => true,
+            ("date", "timestamp without time zone") | ("boolean" | "uuid" | "numeric" | "json", "text") => {
+                true
+            }
+            (_, "text" | "numeric") => places(stored).is_some(),
+            _ => {
+                let (whole, scale) = places(stored)?;
+                let (wanted_whole, wanted_scale) =
+                    places(wanted).filter(|it| it.0 > whole || it.1 > scale)?;
+                let scale = scale.max(wanted_scale);
+                return Some(format!("numeric({},{scale})", whole.max(wanted_whole) + scale));
+            }
+        };
+        is_wider.then(|| wanted.to_owned())
     }
 
     fn wider_types(&self, sql_type: &str, is_new: bool) -> &'static [&'static str] {
-        match (self, sql_type) {
+        match (self.product, sql_type) {
             (Product::Redshift, "bigint") if is_new => &["double precision"],
             (Product::Redshift, _) => &[],
             (_, "integer") => &["bigint", "numeric"],
@@ -149,11 +254,6 @@ pub(super) fn text(cell: Cell<'_>) -> Option<Cow<'_, str>> {
         Cell::Time(time) => time.to_string(),
         Cell::Timestamp(time) => format!("{time}Z"),
         Cell::Uuid(number) => format!("{number:032x}"),
-        Cell::Array(items) => {
-            let quote = |text: Cow<str>| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-            let items: Vec<_> =
-                items.into_iter().map(|it| text(it).map_or("NULL".to_owned(), quote)).collect();
-            format!("{{{}}}", items.join(","))
-        }
+        Cell::Array(items) => array(items.into_iter().map(text)),
     }))
 }

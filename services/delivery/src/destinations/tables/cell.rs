@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 use rows::Value;
 
 use super::digits::Digits;
@@ -22,6 +23,8 @@ pub(crate) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Kind {
     Nullable(Box<Kind>),
+    /// Null stands for the default value.
+    Defaulted(Box<Kind>),
     Boolean,
     Integer {
         bytes: usize,
@@ -52,12 +55,18 @@ pub(crate) enum Kind {
         years: RangeInclusive<i16>,
         digits: u32,
         bytes: usize,
+        /// For dates, and for texts without an offset. None is UTC.
+        zone: Option<TimeZone>,
     },
     Uuid,
     Json,
     /// Like `Json`, but a string is the text of the JSON.
     JsonText,
+    /// An object, or a string with its JSON.
+    JsonObject,
     Array(Box<Kind>),
+    /// A list by position, or an object by name.
+    Tuple(Vec<(String, Kind)>),
     /// The server parses a string.
     Parsed,
     Enum {
@@ -69,12 +78,14 @@ pub(crate) enum Kind {
     },
     /// The key and the value.
     Map(Box<[Kind; 2]>),
-    /// A computed column, or a type that deliveries cannot write.
+    /// The server computes the column.
+    Generated,
+    /// A type that deliveries cannot write.
     #[default]
     Unwritable,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cell<'a> {
     Null,
     Boolean(bool),
@@ -94,12 +105,55 @@ pub(crate) enum Cell<'a> {
     Map(Vec<[Cell<'a>; 2]>),
 }
 
-type Converted<T> = Result<T, &'static str>;
+impl Cell<'_> {
+    pub(crate) fn into_owned(self) -> Cell<'static> {
+        match self {
+            Cell::Null => Cell::Null,
+            Cell::Boolean(flag) => Cell::Boolean(flag),
+            Cell::Integer(number) => Cell::Integer(number),
+            Cell::Decimal(digits, text) => Cell::Decimal(digits, text.into_owned().into()),
+            Cell::Float(number) => Cell::Float(number),
+            Cell::Double(number) => Cell::Double(number),
+            Cell::Text(text) => Cell::Text(text.into_owned().into()),
+            Cell::Bytes(bytes) => Cell::Bytes(bytes.into_owned().into()),
+            Cell::Date(date) => Cell::Date(date),
+            Cell::Time(time) => Cell::Time(time),
+            Cell::Timestamp(time) => Cell::Timestamp(time),
+            Cell::Uuid(number) => Cell::Uuid(number),
+            Cell::Array(items) => Cell::Array(items.into_iter().map(Cell::into_owned).collect()),
+            Cell::Map(entries) => Cell::Map(entries.into_iter().map(|it| it.map(Cell::into_owned)).collect()),
+        }
+    }
+
+    /// Whether the text from which this number was read is its usual notation. `12e3` may be a code.
+    pub(super) fn is_written_as(&self, text: &str) -> bool {
+        match self {
+            Cell::Integer(number) => number.to_string() == text,
+            // The dialect has decoded the text.
+            Cell::Decimal(_, read) if read != text => true,
+            Cell::Text(_) => true,
+            _ => !text.contains(['e', 'E']) && !text.ends_with('.') && text != "-0",
+        }
+    }
+}
+
+pub(crate) type Converted<T> = Result<T, &'static str>;
 
 const OTHER_TYPE: &str = "it has another type";
 const INEXACT: &str = "it would be rounded or is out of range";
+const NEEDS_ROUNDING: &str = "it would be rounded, which needs rounding=true";
+pub(super) const CHANGED_TEXT: &str =
+    "it is a text that would change as a number; declare its type in column.types";
+const NEEDS_UNIT: &str = "it is a number; declare its unit in column.types, such as NAME:timestamptz(ms)";
 
 impl Kind {
+    pub(crate) fn without_null(&self) -> &Kind {
+        match self {
+            Kind::Nullable(kind) | Kind::Defaulted(kind) => kind,
+            kind => kind,
+        }
+    }
+
     /// Debezium sends JSON as text, and in plain JSON it sends bytes as Base64.
     pub(crate) fn for_debezium(self) -> Kind {
         match self {
@@ -111,24 +165,23 @@ impl Kind {
         }
     }
 
-    pub(crate) fn cell<'a>(&self, value: &'a Value<'_>) -> Converted<Cell<'a>> {
+    /// `rounds` permits rounding a fraction, except for an integer, and cutting one of a second.
+    pub(crate) fn cell<'a>(&self, value: &'a Value<'_>, rounds: bool) -> Converted<Cell<'a>> {
         Ok(match (self, value) {
-            (Kind::Nullable(_) | Kind::Unwritable, Value::Null) => Cell::Null,
-            (Kind::Nullable(kind), _) => return kind.cell(value),
+            (Kind::Nullable(_) | Kind::Defaulted(_) | Kind::Generated | Kind::Unwritable, Value::Null) => {
+                Cell::Null
+            }
+            (Kind::Nullable(kind) | Kind::Defaulted(kind), _) => return kind.cell(value, rounds),
+            (Kind::Generated, _) => return Err("the server computes it; schema.evolution=ignore drops it"),
             (Kind::Unwritable, _) => return Err("deliveries cannot write this column"),
             (_, Value::Null) => return Err("it is null"),
             (Kind::Boolean, Value::Boolean(flag)) => Cell::Boolean(*flag),
             (Kind::Integer { bytes, is_signed }, _) => Cell::Integer(integer(value, *bytes, *is_signed)?),
-            (Kind::Decimal(limits), _) => {
-                let text = number(value)?;
-                let digits = Digits::parse(&text).ok_or("it is not a number, or is out of range")?;
-                let is_exact = limits.is_none_or(|(precision, scale)| digits.fits(precision, scale));
-                is_exact.then_some(Cell::Decimal(digits, text)).ok_or(INEXACT)?
-            }
+            (Kind::Decimal(limits), _) => decimal(value, *limits, rounds)?,
             (Kind::Float, Value::Float(float)) => Cell::Float(*float),
-            (Kind::Float, _) => Cell::Float(float(value)?),
+            (Kind::Float, _) => Cell::Float(float(value, rounds)?),
             (Kind::Double, Value::Double(float)) => Cell::Double(*float),
-            (Kind::Double, _) => Cell::Double(float(value)?),
+            (Kind::Double, _) => Cell::Double(float(value, rounds)?),
             (Kind::Text { .. }, Value::Bytes(_)) => return Err(OTHER_TYPE),
             (Kind::Text { chars_max, bytes_max }, _) => {
                 let text = value.text();
@@ -142,26 +195,31 @@ impl Kind {
                 Cell::Bytes(STANDARD.decode(&**text).map_err(|_| "it is not Base64")?.into())
             }
             (Kind::Date { years, .. }, _) => {
-                let time = timestamp(value, years, 0)?;
+                let time = timestamp(value, years, None)?;
                 (time.time() == Time::midnight())
                     .then_some(Cell::Date(time.date()))
                     .ok_or("it has a time of day")?
             }
-            (Kind::Time { digits }, _) => Cell::Time(time(value, *digits)?),
-            (Kind::Timestamp { years, digits, .. }, _) => Cell::Timestamp(timestamp(value, years, *digits)?),
+            (Kind::Time { digits }, _) => Cell::Time(cut(time(value)?, *digits, rounds)?),
+            (Kind::Timestamp { years, digits, zone, .. }, _) => {
+                let time = timestamp(value, years, zone.as_ref())?;
+                Cell::Timestamp(time.date().to_datetime(cut(time.time(), *digits, rounds)?))
+            }
             (Kind::Uuid, Value::Uuid(bytes)) => Cell::Uuid(u128::from_be_bytes(*bytes)),
             (Kind::Uuid, Value::String(text)) => Cell::Uuid(uuid(text).ok_or("it is not a UUID")?),
             (Kind::Parsed | Kind::JsonText, Value::String(text)) => Cell::Text(Cow::Borrowed(text)),
             (Kind::Json | Kind::JsonText, _) => Cell::Text(value.to_json().into()),
+            (Kind::JsonObject, _) => Cell::Text(json_object(value)?),
+            (Kind::Tuple(members), _) => Cell::Array(tuple(value, members, rounds)?),
             (Kind::Array(kind), Value::List(items)) => {
-                Cell::Array(items.iter().map(|item| kind.cell(item)).collect::<Converted<_>>()?)
+                Cell::Array(items.iter().map(|item| kind.cell(item, rounds)).collect::<Converted<_>>()?)
             }
             (Kind::Enum { values, .. }, Value::String(text)) => {
                 let found = values.iter().find(|(name, _)| name == text);
                 Cell::Integer(found.ok_or("the enum does not have this value")?.1.into())
             }
             (Kind::Address { is_v6 }, Value::String(text)) => address(text, *is_v6)?,
-            (Kind::Map(kinds), _) => Cell::Map(map(value, kinds)?),
+            (Kind::Map(kinds), _) => Cell::Map(map(value, kinds, rounds)?),
             _ => return Err(OTHER_TYPE),
         })
     }
@@ -169,11 +227,14 @@ impl Kind {
 
 fn number<'a>(value: &'a Value<'_>) -> Converted<Cow<'a, str>> {
     Ok(match value {
+        Value::String(text) if matches!(text.trim_start_matches('-').as_bytes(), [b'0', b'0'..=b'9', ..]) => {
+            return Err(CHANGED_TEXT);
+        }
         Value::Number(text) | Value::String(text) => Cow::Borrowed(text),
         Value::Long(number) => number.to_string().into(),
         Value::Float(number) => format!("{number:?}").into(),
         Value::Double(number) => format!("{number:?}").into(),
-        Value::Decimal { unscaled, scale } => format!("{unscaled}e-{scale}").into(),
+        Value::Decimal { .. } => value.text(),
         _ => return Err(OTHER_TYPE),
     })
 }
@@ -188,12 +249,28 @@ fn integer(value: &Value<'_>, bytes: usize, is_signed: bool) -> Converted<i128> 
     fits.then_some(number).ok_or(INEXACT)
 }
 
-fn float<F: FromStr + LowerExp>(value: &Value<'_>) -> Converted<F> {
+fn decimal<'a>(value: &'a Value<'_>, limits: Option<(i64, i64)>, rounds: bool) -> Converted<Cell<'a>> {
+    let text = number(value)?;
+    let digits = Digits::parse(&text).ok_or("it is not a number, or is out of range")?;
+    let Some((precision, scale)) = limits.filter(|(precision, scale)| !digits.fits(*precision, *scale))
+    else {
+        return Ok(Cell::Decimal(digits, text));
+    };
+    let rounded = digits.rounded(scale).filter(|it| it.fits(precision, scale)).ok_or(INEXACT)?;
+    let text = rounded.plain().into();
+    rounds.then_some(Cell::Decimal(rounded, text)).ok_or(NEEDS_ROUNDING)
+}
+
+fn float<F: FromStr + LowerExp + Copy + Into<f64>>(value: &Value<'_>, rounds: bool) -> Converted<F> {
     let text = number(value)?;
     if ["NaN", "inf", "-inf", "Infinity", "-Infinity"].contains(&&*text) {
         return text.parse().map_err(|_| OTHER_TYPE);
     }
-    Digits::parse(&text).ok_or("it is not a number, or is out of range")?.float(&text).ok_or(INEXACT)
+    if let Some(exact) = Digits::parse(&text).ok_or("it is not a number, or is out of range")?.float(&text) {
+        return Ok(exact);
+    }
+    let nearest = text.parse().ok().filter(|it: &F| f64::is_finite((*it).into())).ok_or(INEXACT)?;
+    rounds.then_some(nearest).ok_or(NEEDS_ROUNDING)
 }
 
 fn bytes<'a>(value: &'a Value<'_>, length: Option<usize>) -> Converted<Cow<'a, [u8]>> {
@@ -201,8 +278,13 @@ fn bytes<'a>(value: &'a Value<'_>, length: Option<usize>) -> Converted<Cow<'a, [
     length.is_none_or(|length| length == bytes.len()).then_some(bytes).ok_or("it has another length")
 }
 
-fn has_digits(time: Time, digits: u32) -> bool {
-    time.subsec_nanosecond() % 10_i32.pow(9_u32.saturating_sub(digits)) == 0
+/// Keeps so many digits of the fraction of a second.
+fn cut(time: Time, digits: u32, rounds: bool) -> Converted<Time> {
+    match time.subsec_nanosecond() % 10_i32.pow(9_u32.saturating_sub(digits)) {
+        0 => Ok(time),
+        excess if rounds => Ok(time.wrapping_sub(SignedDuration::from_nanos(excess.into()))),
+        _ => Err(NEEDS_ROUNDING),
+    }
 }
 
 /// The parser turns a leap second into the second before it, so the text must contain the time as it prints.
@@ -210,7 +292,7 @@ fn is_written_in(time: Time, text: &str) -> bool {
     time.second() != 59 || text.contains(&format!("{:02}:{:02}:59", time.hour(), time.minute()))
 }
 
-fn time(value: &Value<'_>, digits: u32) -> Converted<Time> {
+fn time(value: &Value<'_>) -> Converted<Time> {
     let time = match value {
         Value::Time { micros } => Time::midnight().checked_add(SignedDuration::from_micros(*micros)).ok(),
         Value::String(text) if text.bytes().all(|byte| b"0123456789:.".contains(&byte)) => {
@@ -218,25 +300,59 @@ fn time(value: &Value<'_>, digits: u32) -> Converted<Time> {
         }
         _ => return Err(OTHER_TYPE),
     };
-    time.filter(|time| has_digits(*time, digits)).ok_or(INEXACT)
+    time.ok_or(INEXACT)
 }
 
-fn timestamp(value: &Value<'_>, years: &RangeInclusive<i16>, digits: u32) -> Converted<DateTime> {
-    let time = match value {
-        Value::Date { days } => EPOCH.checked_add(SignedDuration::from_hours(24 * i64::from(*days))),
-        Value::Timestamp { micros, .. } => EPOCH.checked_add(SignedDuration::from_micros(*micros)),
+fn timestamp(value: &Value<'_>, years: &RangeInclusive<i16>, zone: Option<&TimeZone>) -> Converted<DateTime> {
+    let after_epoch = |duration: SignedDuration| EPOCH.checked_add(duration).map_err(|_| INEXACT);
+    let (time, offset_seconds) = match value {
+        Value::Date { days } => (after_epoch(SignedDuration::from_hours(24 * i64::from(*days)))?, None),
+        Value::Timestamp { micros, .. } => (after_epoch(SignedDuration::from_micros(*micros))?, Some(0)),
         Value::String(text) => {
             let pieces = Pieces::parse(text.as_bytes()).map_err(|_| "it is not a time in ISO 8601")?;
-            let (time, offset) = (pieces.time().unwrap_or(Time::midnight()), pieces.to_numeric_offset());
+            let time = pieces.time().unwrap_or(Time::midnight());
+            let offset = pieces.to_numeric_offset();
             if !is_written_in(time, text) || offset.is_none() && text.contains('[') {
                 return Err(INEXACT);
             }
-            let offset = SignedDuration::from_secs(offset.map_or(0, |offset| offset.seconds().into()));
-            pieces.date().to_datetime(time).checked_sub(offset)
+            (pieces.date().to_datetime(time), offset.map(|it| it.seconds()))
         }
+        Value::Long(_) | Value::Number(_) => return Err(NEEDS_UNIT),
         _ => return Err(OTHER_TYPE),
     };
-    time.ok().filter(|time| years.contains(&time.year()) && has_digits(time.time(), digits)).ok_or(INEXACT)
+    let offset_seconds = match (offset_seconds, zone) {
+        (None, Some(zone)) => match zone.to_ambiguous_timestamp(time).offset() {
+            AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Fold { before: offset, .. } => {
+                offset.seconds()
+            }
+            _ => return Err("the time zone of the column does not have this time"),
+        },
+        (seconds, _) => seconds.unwrap_or(0),
+    };
+    let time = time.checked_sub(SignedDuration::from_secs(offset_seconds.into()));
+    time.ok().filter(|time| years.contains(&time.year())).ok_or(INEXACT)
+}
+
+fn json_object<'a>(value: &'a Value<'_>) -> Converted<Cow<'a, str>> {
+    let is_object = match value {
+        Value::String(text) => matches!(rows::parse_json(text.as_bytes()), Ok(Value::Struct(_))),
+        _ => matches!(value, Value::Struct(_) | Value::Map(_)),
+    };
+    is_object.then(|| value.text()).ok_or("it is not an object")
+}
+
+fn tuple<'a>(value: &'a Value<'_>, members: &[(String, Kind)], rounds: bool) -> Converted<Vec<Cell<'a>>> {
+    match value {
+        Value::List(items) if items.len() == members.len() => {
+            members.iter().zip(items).map(|((_, kind), item)| kind.cell(item, rounds)).collect()
+        }
+        Value::Struct(fields) if fields.iter().all(|(name, _)| members.iter().any(|it| it.0 == *name)) => {
+            let member = |name: &str| rows::field(fields, name).unwrap_or(&Value::Null);
+            members.iter().map(|(name, kind)| kind.cell(member(name), rounds)).collect()
+        }
+        Value::List(_) | Value::Struct(_) => Err("it has other members"),
+        _ => Err(OTHER_TYPE),
+    }
 }
 
 fn uuid(text: &str) -> Option<u128> {
@@ -257,10 +373,10 @@ fn address(text: &str, is_v6: bool) -> Converted<Cell<'static>> {
     Ok(Cell::Bytes(bytes.into()))
 }
 
-fn map<'a>(value: &'a Value<'_>, [keys, values]: &[Kind; 2]) -> Converted<Vec<[Cell<'a>; 2]>> {
+fn map<'a>(value: &'a Value<'_>, [keys, values]: &[Kind; 2], rounds: bool) -> Converted<Vec<[Cell<'a>; 2]>> {
     match value {
         Value::Map(entries) => {
-            entries.iter().map(|(key, it)| Ok([keys.cell(key)?, values.cell(it)?])).collect()
+            entries.iter().map(|(key, it)| Ok([keys.cell(key, false)?, values.cell(it, rounds)?])).collect()
         }
         Value::Struct(fields) => {
             let key = |name: &'a str| match keys {
@@ -270,7 +386,7 @@ fn map<'a>(value: &'a Value<'_>, [keys, values]: &[Kind; 2]) -> Converted<Vec<[C
                 }
                 _ => Err(OTHER_TYPE),
             };
-            fields.iter().map(|(name, it)| Ok([key(name)?, values.cell(it)?])).collect()
+            fields.iter().map(|(name, it)| Ok([key(name)?, values.cell(it, rounds)?])).collect()
         }
         _ => Err(OTHER_TYPE),
     }

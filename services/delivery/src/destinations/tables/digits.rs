@@ -21,6 +21,20 @@ impl Digits {
         (number.last_place().abs() <= EXPONENT_MAX).then(|| Digits(number.into_owned()))
     }
 
+    /// Rounds a half away from zero, as PostgreSQL does.
+    pub(crate) fn rounded(&self, scale: i64) -> Option<Digits> {
+        let shifted = Digits::parse(&format!("{}e{scale}", self.plain()))?.plain();
+        let (sign, size) = shifted.split_at(shifted.starts_with('-').into());
+        let (whole, fraction) = size.split_once('.').unwrap_or((size, "0"));
+        let mut digits = format!("0{whole}").into_bytes();
+        if fraction >= "5" {
+            let last = digits.iter().rposition(|digit| *digit != b'9')?;
+            digits[last] += 1;
+            digits[last + 1..].fill(b'0');
+        }
+        Digits::parse(&format!("{sign}{}e{}", str::from_utf8(&digits).ok()?, -scale))
+    }
+
     /// The nearest float, if it prints as the same digits.
     pub(crate) fn float<F: FromStr + LowerExp>(&self, text: &str) -> Option<F> {
         text.parse().ok().filter(|float| self.is_printed_by(float, FLOAT_DIGITS_MAX))
@@ -38,6 +52,15 @@ impl Deref for Digits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rounding_carries_and_goes_away_from_zero() {
+        for (text, scale, plain) in
+            [("1.25", 1, "1.3"), ("-99.96", 1, "-100"), ("0.049", 1, "0"), ("150", -2, "200")]
+        {
+            assert_eq!(Digits::parse(text).unwrap().rounded(scale).unwrap().plain(), plain);
+        }
+    }
 
     #[test]
     fn every_notation_of_a_number_has_the_same_digits() {

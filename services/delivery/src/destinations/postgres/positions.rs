@@ -1,0 +1,229 @@
+//! The table with the position of each key's last change, so that an older change never replaces a newer one.
+//!
+//! **Invariant:** a task changes a row only while it has locked the row's position. A truncation excludes all other tasks.
+
+use std::collections::BTreeMap;
+
+use super::catalog::TableName;
+use super::connection::{Connection, QueryError};
+use super::progress::lock_key;
+use super::step::{Action, Step};
+use super::types::{literal, quoted};
+use crate::batch::{Batch, Plan};
+use crate::changes::Position;
+use crate::destination::Failure;
+use crate::destinations::tables::Table;
+
+const COLUMNS: &str = "scope bigint, key text COLLATE \"C\", name text, topic_id uuid, topic_partition integer, \
+    topic_offset bigint, source_order bigint, timestamp_ms bigint, is_deleted boolean, PRIMARY KEY (scope, key)";
+/// The key of the last truncation, which applies to each key without a position.
+const TRUNCATION: &str = "";
+
+pub(super) struct Positions {
+    pub(super) table: TableName,
+    delivery: String,
+    /// Identifies the delivery and its table. The delivery id would change with the number of tasks.
+    scope: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Last {
+    position: Position,
+    offset: i64,
+    is_deleted: bool,
+}
+
+/// The positions of some keys.
+#[derive(Default)]
+struct Known {
+    /// None for a position in another topic, which cannot be compared.
+    stored: BTreeMap<String, Option<Last>>,
+    changed: BTreeMap<String, Last>,
+}
+
+impl Known {
+    fn last(&self, key: &str) -> Option<Last> {
+        let stored = |key: &str| self.stored.get(key).copied().flatten();
+        self.changed.get(key).copied().or_else(|| stored(key)).or_else(|| stored(TRUNCATION))
+    }
+
+    /// Returns whether the step must be applied.
+    fn admit(&mut self, step: &mut Step) -> bool {
+        let Step { position, offset, .. } = *step;
+        let key = step.keys.first().map_or(TRUNCATION, String::as_str).to_owned();
+        let last = self.last(&key);
+        if last.is_some_and(|it| !position.replaces(&it.position)) {
+            return false;
+        }
+        let was_deleted = last.is_some_and(|it| it.is_deleted);
+        let is_repeated = last.is_some_and(|it| position.repeats(&it.position));
+        let loses_order = position.order.is_none() && last.is_some_and(|it| it.position.order.is_some());
+        match step.shape.action {
+            Action::Update if was_deleted && is_repeated => return false,
+            // Debezium's tombstone follows its delete.
+            Action::Delete if was_deleted && loses_order => return true,
+            Action::Move => {
+                let new_key = &step.keys[1];
+                if is_repeated || self.last(new_key).is_some_and(|it| !position.replaces(&it.position)) {
+                    step.drop_new_key();
+                } else if last.is_some() && !was_deleted {
+                    self.changed.insert(new_key.clone(), Last { position, offset, is_deleted: false });
+                }
+            }
+            _ => {}
+        }
+        let is_deleted = !matches!(step.shape.action, Action::Upsert | Action::Update);
+        self.changed.insert(key, Last { position, offset, is_deleted });
+        true
+    }
+}
+
+fn topic_id(plan: &Plan) -> String {
+    format!("'{:032x}'::uuid", plan.topic_id.0)
+}
+
+/// None for another topic.
+fn parse(fields: &[String]) -> Option<Last> {
+    let [partition, offset, order, timestamp_ms, is_deleted] = fields else { return None };
+    let position = Position {
+        partition: partition.parse().ok()?,
+        order: order.parse().ok(),
+        timestamp_ms: timestamp_ms.parse().ok()?,
+    };
+    Some(Last { position, offset: offset.parse().ok()?, is_deleted: is_deleted == "true" })
+}
+
+impl Positions {
+    pub(super) fn new(table: TableName, delivery: &str, target: &TableName) -> Positions {
+        Positions { table, delivery: delivery.to_owned(), scope: lock_key(&format!("{delivery} {target}")) }
+    }
+
+    pub(super) async fn create(&self, connection: &Connection) -> Result<(), Failure> {
+        self.table.create(connection, COLUMNS).await
+    }
+
+    pub(super) async fn lock(&self, connection: &Connection, truncates: bool) -> Result<(), QueryError> {
+        let kind = if truncates { "" } else { "_shared" };
+        connection.run(&format!("SELECT pg_advisory_xact_lock{kind}({})", self.scope)).await
+    }
+
+    /// The statement for a table that is created again.
+    pub(super) fn forget_rows(&self) -> String {
+        format!("DELETE FROM {} WHERE scope = {} AND key <> '{TRUNCATION}'", self.table, self.scope)
+    }
+
+    /// Forgets the changes that the task is going to read again, as after a reset.
+    pub(super) async fn rewind(&self, connection: &Connection, batch: &Batch) -> Result<(), QueryError> {
+        let mut starts = batch.starts.clone();
+        starts.extend(batch.plan.offsets.iter().map(|(partition, range)| (*partition, range.start)));
+        let (partitions, offsets) =
+            starts.iter().map(|it| (Some(it.0.to_string()), Some(it.1.to_string()))).unzip();
+        let statement = format!(
+            "DELETE FROM {} USING unnest($1::int[], $2::bigint[]) AS u (number, start) \
+             WHERE scope = {} AND topic_id = {} AND topic_partition = number AND topic_offset >= start",
+            self.table,
+            self.scope,
+            topic_id(&batch.plan)
+        );
+        connection.query_arrays::<String>(&statement, &[partitions, offsets]).await.map(drop)
+    }
+
+    /// Removes the steps that are older than the last change of their key, and stores the positions of the others.
+    pub(super) async fn admit(
+        &self,
+        connection: &Connection,
+        plan: &Plan,
+        steps: &mut Vec<Step>,
+    ) -> Result<(), QueryError> {
+        let mut known = self.read(connection, plan, steps).await?;
+        steps.retain_mut(|step| known.admit(step));
+        self.write(connection, plan, known).await
+    }
+
+    async fn read(&self, connection: &Connection, plan: &Plan, steps: &[Step]) -> Result<Known, QueryError> {
+        let select = format!(
+            "SELECT key, CASE WHEN topic_id = {} THEN topic_partition::text END, topic_offset::text, \
+             source_order::text, timestamp_ms::text, is_deleted::text FROM {} WHERE scope = {}",
+            topic_id(plan),
+            self.table,
+            self.scope
+        );
+        // One lookup for each key. With old statistics, a join could read all keys of the scope.
+        let statement = format!(
+            "SELECT p.* FROM unnest($1) AS u (wanted), LATERAL ({select} AND key = wanted FOR UPDATE) AS p \
+             UNION ALL {select} AND key = '{TRUNCATION}'"
+        );
+        let mut keys: Vec<_> =
+            steps.iter().flat_map(|step| &step.keys).map(|key| Some(key.as_str())).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let rows = connection.query_arrays(&statement, &[keys]).await?;
+        let stored =
+            rows.iter().filter_map(|row| row.split_first()).map(|(key, rest)| (key.clone(), parse(rest)));
+        Ok(Known { stored: stored.collect(), ..Known::default() })
+    }
+
+    async fn write(&self, connection: &Connection, plan: &Plan, known: Known) -> Result<(), QueryError> {
+        let mut arrays: [Vec<Option<String>>; 7] = Default::default();
+        for (key, Last { position, offset, is_deleted }) in known.changed {
+            let texts = [
+                Some(known.stored.contains_key(&key).to_string()),
+                Some(key),
+                Some(position.partition.to_string()),
+                Some(offset.to_string()),
+                position.order.map(|it| it.to_string()),
+                Some(position.timestamp_ms.to_string()),
+                Some(is_deleted.to_string()),
+            ];
+            arrays.iter_mut().zip(texts).for_each(|(array, text)| array.push(text));
+        }
+        let insert = format!(
+            "INSERT INTO {} SELECT {}, k, {}, {}, p::int, o::bigint, s::bigint, t::bigint, d::boolean FROM u",
+            self.table,
+            self.scope,
+            literal(&self.delivery),
+            topic_id(plan)
+        );
+        let columns =
+            ["topic_id", "topic_partition", "topic_offset", "source_order", "timestamp_ms", "is_deleted"];
+        let set = columns.map(|name| format!("{name} = excluded.{name}")).join(", ");
+        // A new key had no row to lock, so another task may have added it since.
+        let statement = format!(
+            "WITH u (is_stored, k, p, o, s, t, d) AS (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7)), \
+             updated AS ({insert} WHERE is_stored = 'true' ON CONFLICT (scope, key) DO UPDATE SET {set}), \
+             added AS ({insert} WHERE is_stored = 'false' ON CONFLICT DO NOTHING RETURNING 1) \
+             SELECT WHERE (SELECT count(*) FROM added) < (SELECT count(*) FROM u WHERE is_stored = 'false')"
+        );
+        if connection.query_arrays(&statement, &arrays).await?.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Unavailable("another task has changed the same key at the same time".to_owned()).into())
+    }
+
+    /// The statements that delete the rows without a newer change. The condition is that of `Position::replaces`.
+    pub(super) fn truncate(
+        &self,
+        target: &TableName,
+        table: &Table,
+        plan: &Plan,
+        position: Position,
+    ) -> String {
+        let Position { partition, order, timestamp_ms } = position;
+        let order = order.map_or_else(|| "NULL::bigint".to_owned(), |it| it.to_string());
+        let keys = format!("{} WHERE scope = {} AND key <> '{TRUNCATION}'", self.table, self.scope);
+        let columns = table.key.iter().filter_map(|name| table.position(name)).map(|at| &table.columns[at]);
+        let terms: Vec<_> = columns
+            .zip(1..)
+            .map(|(it, number)| format!("t.{} = p.texts[{number}]::{}", quoted(&it.name), it.cast))
+            .collect();
+        format!(
+            "DELETE FROM {keys} AND (topic_id <> {} OR topic_partition = {partition} OR \
+             CASE WHEN {order} <> source_order THEN {order} > source_order \
+             ELSE ({timestamp_ms}, {order} IS NOT NULL, {partition}) > (timestamp_ms, source_order IS NOT NULL, topic_partition) END); \
+             WITH p AS MATERIALIZED (SELECT key::text[] AS texts FROM {keys}) \
+             DELETE FROM {target} t WHERE NOT EXISTS (SELECT FROM p WHERE {})",
+            topic_id(plan),
+            terms.join(" AND ")
+        )
+    }
+}

@@ -1,0 +1,225 @@
+//! How values reach new and existing tables of a real PostgreSQL.
+
+use delivery::destination::Failure;
+use delivery::destinations::postgres;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use super::changes::keyed;
+use super::{DEBEZIUM, NEW, PASSWORD, Server, UPSERT, open};
+use crate::indexes;
+use crate::support::{batch, batch_of};
+
+#[tokio::test]
+async fn new_and_existing_tables_take_real_data() {
+    let Some(server) = Server::start() else { return };
+    many_tables_share_four_connections(&server).await;
+    misfits_go_to_the_overflow_column(&server).await;
+    rounding_needs_its_setting(&server).await;
+    names_match_without_case(&server).await;
+    the_sources_definition_replaces_a_schema(&server).await;
+    columns_follow_the_schema(&server).await;
+    only_errors_that_need_a_row_reject_it(&server).await;
+    policies_and_views_take_rows(&server).await;
+    a_preview_changes_nothing(&server).await;
+}
+
+async fn many_tables_share_four_connections(server: &Server) {
+    let context = crate::local();
+    let url = format!("postgres://127.0.0.1:{}/postgres", server.port);
+    let write = async |number: u128| {
+        let table = format!("many_{number}");
+        let settings = [("user", "weir"), ("secret.password", PASSWORD), ("table", &table)];
+        let mut batch = batch_of(0, 0, &[r#"{"n":1}"#]);
+        batch.plan.delivery_id.0 = number;
+        let mut destination = crate::open(postgres::open, &url, &settings, &context);
+        assert_eq!(destination.write(&batch).await, Ok(vec![]));
+        destination
+    };
+    let _destinations = join_all((0..12).map(&write)).await;
+    assert_eq!(
+        server.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'weir'").await,
+        "4"
+    );
+}
+
+async fn misfits_go_to_the_overflow_column(server: &Server) {
+    let values = [
+        r#"{"n":12345}"#,
+        r#"{"n":"01234"}"#,
+        r#"{"n":"1e3","xmin":1}"#,
+        r#"{"n":"2.5"}"#,
+        r#"{"n":9.99,"_overflow":1}"#,
+    ];
+    for size in [1, 5] {
+        let table = format!("codes_{size}");
+        let mut destination = open(server.port, &table, &[NEW]);
+        for (part, number) in values.chunks(size).zip(0..) {
+            assert_eq!(destination.write(&batch_of(number, number as i64, part)).await, Ok(vec![]));
+        }
+        let expected = r#"12345|-;-|{"n": "01234"};-|{"n": "1e3", "xmin": 1};2.5|-;9.99|{"_overflow": 1}"#;
+        assert_eq!(server.sql(&format!("TABLE {table}")).await, expected);
+    }
+    server.sql("CREATE TABLE users_own (n int)").await;
+    for (table, settings) in [("users_own", &[NEW][..]), ("old", &[])] {
+        let rejections =
+            open(server.port, table, settings).write(&batch_of(0, 0, &values[..2])).await.unwrap();
+        assert_eq!(indexes(&rejections), [1]);
+        assert_eq!(server.sql(&format!("TABLE {table}")).await, "12345");
+    }
+}
+
+async fn rounding_needs_its_setting(server: &Server) {
+    let value = r#"{"r":52.5200066,"d":1.25,"t":"2024-01-01T00:00:00.123456789Z"}"#;
+    for (table, rounding, column, rejected) in [
+        ("exact", "false", "", &[0, 1][..]),
+        ("rounded", "true", "", &[1]),
+        ("with_both", "false", ", _overflow json", &[1]),
+    ] {
+        let columns = "id numeric(1,-1) PRIMARY KEY, r real, d numeric(3,1), t timestamp(3)";
+        server.sql(&format!("CREATE TABLE {table} ({columns}{column})")).await;
+        let mut destination = open(server.port, table, &[UPSERT, &[("rounding", rounding)]].concat());
+        assert_eq!(
+            indexes(&destination.write(&batch(0, keyed(&[(10, value), (11, "{}")]))).await.unwrap()),
+            rejected
+        );
+    }
+    let row = "10|52.520008|1.3|2024-01-01 00:00:00.123";
+    assert_eq!(server.sql("TABLE rounded").await, row);
+    assert_eq!(server.sql("TABLE with_both").await, format!("{row}|{value}"));
+}
+
+async fn names_match_without_case(server: &Server) {
+    server.sql("CREATE SCHEMA sales").await;
+    for (table, settings, expected) in [
+        ("sales.orders", &[NEW][..], "1|New"),
+        ("ignoring", &[("schema.evolution", "ignore")], "1|New"),
+        ("cased", &[NEW, ("names.ignore.case", "false")], "1|Old"),
+    ] {
+        let columns = "id int PRIMARY KEY, customerName text";
+        server.sql(&format!("CREATE TABLE {table} ({columns}); INSERT INTO {table} VALUES (1, 'Old')")).await;
+        let mut destination = open(server.port, table, &[settings, &[("mode", "upsert")]].concat());
+        let rejections =
+            destination.write(&batch(0, keyed(&[(1, r#"{"customerName":"New"}"#)]))).await.unwrap();
+        assert_eq!(rejections.is_empty(), expected == "1|New");
+        assert_eq!(server.sql(&format!("TABLE {table}")).await, expected);
+    }
+    assert!(open(server.port, "Cased", &[NEW]).test().await.unwrap_err().to_string().contains("lower case"));
+}
+
+async fn the_sources_definition_replaces_a_schema(server: &Server) {
+    let samples = [
+        ("date", json!(-735_160), "0044-03-15 BC"),
+        ("time(3)", json!(36_000_123), "10:00:00.123"),
+        ("time", json!(86_400_000_000_i64), "24:00:00"),
+        ("timestamp(3)", json!(-1), "1969-12-31 23:59:59.999"),
+        ("timestamp", json!(9_223_372_036_825_200_000_i64), "infinity"),
+        ("timestamptz", json!("+12345-01-01T00:00:00.000000Z"), "12345-01-01 00:00:00+00"),
+        ("interval", json!(-1_500_000), "-00:00:01.5"),
+        ("numeric(10,2)[]", json!(["BNI=", null]), "{12.34,NULL}"),
+        ("numeric", json!({"scale": 3, "value": "AU0="}), "0.333"),
+        ("numeric(5,1)", json!("NAN"), "NaN"),
+        ("bit", json!(true), "1"),
+        ("bit(10)", json!("AQ=="), "0000000001"),
+        ("oid", json!(4_294_967_295_u32), "4294967295"),
+        ("point", json!({"x": 1.5, "y": -2.0, "srid": null}), "(1.5,-2)"),
+        ("hstore", json!(r#"{"a":"\"","b":null}"#), r#""a"=>"\"", "b"=>NULL"#),
+        ("int GENERATED ALWAYS AS (id * 2) STORED", json!(2), "2"),
+        ("int GENERATED ALWAYS AS IDENTITY", json!(7), "7"),
+    ];
+    let columns: Vec<_> = samples.iter().enumerate().map(|(at, it)| format!("c{at} {}", it.0)).collect();
+    server
+        .sql(&format!(
+            "CREATE EXTENSION hstore; CREATE TABLE bare ({}, id int PRIMARY KEY)",
+            columns.join(", ")
+        ))
+        .await;
+    let after: Value = samples.iter().enumerate().map(|(at, it)| (format!("c{at}"), it.1.clone())).collect();
+    let event = |after: &Value| json!({"op": "r", "after": after}).to_string();
+    let in_millis = json!({"c4": 1_704_189_600_000_i64});
+    let records = keyed(&[(1, event(&after)), (1, event(&after)), (2, event(&in_millis))]);
+    let rejections = open(server.port, "bare", DEBEZIUM).write(&batch(0, records)).await.unwrap();
+    assert_eq!(indexes(&rejections), [2], "{rejections:?}");
+    assert_eq!(server.sql("TABLE bare").await, samples.map(|it| it.2).join("|") + "|1");
+}
+
+async fn columns_follow_the_schema(server: &Server) {
+    let event = |code: Value, scale: &str, precision: &str| {
+        let fields = json!([
+            {"field": "code", "type": if code.is_string() { "string" } else { "int32" }},
+            {"field": "price", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal",
+                "parameters": {"scale": scale, "connect.decimal.precision": precision}},
+            {"field": "tree", "type": "string", "name": "io.debezium.data.Json"},
+            {"field": "took", "type": "int64", "name": "io.debezium.time.MicroDuration"},
+            {"field": "ints", "type": "array", "items": {"type": "int32"}},
+        ]);
+        let payload = json!({"code": code, "price": "BNI=", "tree": "[1]", "took": 1_000_000, "ints": [1]});
+        json!({"schema": {"type": "struct", "fields": fields}, "payload": payload}).to_string()
+    };
+    let records = keyed(&[(1, event(json!(7), "2", "10")), (2, event(json!("007"), "4", "12"))]);
+    for size in [1, 2] {
+        let table = format!("follows_{size}");
+        let mut destination = open(server.port, &table, UPSERT);
+        for (part, number) in records.chunks(size).zip(0..) {
+            assert_eq!(destination.write(&batch(number, part.to_vec())).await, Ok(vec![]));
+        }
+        let rows =
+            server.sql(&format!("SELECT code, price, tree ->> 0, took, ints FROM {table} ORDER BY id")).await;
+        assert_eq!(rows, "7|12.3400|1|00:00:01|{1};007|0.1234|1|00:00:01|{1}");
+    }
+    let bare = keyed(&[(1, r#"{"op":"c","after":{"code":7}}"#), (2, r#"{"op":"c","after":{"code":"x"}}"#)]);
+    assert_eq!(open(server.port, "follows", DEBEZIUM).write(&batch(0, bare)).await, Ok(vec![]));
+    assert_eq!(server.sql("TABLE follows ORDER BY id").await, "1|7;2|x");
+}
+
+async fn only_errors_that_need_a_row_reject_it(server: &Server) {
+    let setup = "CREATE TABLE looked_up (n int); CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql \
+        AS 'BEGIN RAISE no_data_found; END'; \
+        CREATE TRIGGER a BEFORE INSERT ON looked_up FOR EACH ROW WHEN (NEW.n = 2) EXECUTE FUNCTION fail()";
+    server.sql(setup).await;
+    let mut destination = open(server.port, "looked_up", &[]);
+    let values = [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#];
+    assert_eq!(indexes(&destination.write(&batch_of(0, 0, &values)).await.unwrap()), [1]);
+    server.sql("CREATE TRIGGER b BEFORE INSERT ON looked_up EXECUTE FUNCTION fail()").await;
+    assert!(matches!(destination.write(&batch_of(1, 3, &values)).await, Err(Failure::Refused(_))));
+    assert_eq!(server.sql("TABLE looked_up").await, "1;3");
+}
+
+async fn policies_and_views_take_rows(server: &Server) {
+    let setup = "GRANT CREATE ON SCHEMA public TO app; CREATE TABLE guarded (id int, n int DEFAULT 5, number serial); \
+        GRANT INSERT ON guarded TO app; ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; \
+        CREATE POLICY small ON guarded WITH CHECK (id < 9); CREATE VIEW seen AS SELECT id, n FROM guarded";
+    server.sql(&format!("CREATE USER app PASSWORD '{PASSWORD}'; {setup}")).await;
+    let mut destination = open(server.port, "guarded", &[("user", "app")]);
+    let first = batch_of(0, 0, &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":9}"#]);
+    assert!(
+        matches!(destination.write(&first).await, Err(Failure::Refused(why)) if why.contains("sequence"))
+    );
+    server.sql("GRANT USAGE ON guarded_number_seq TO app").await;
+    assert_eq!(indexes(&destination.write(&first).await.unwrap()), [2]);
+
+    assert!(open(server.port, "seen", UPSERT).test().await.unwrap_err().to_string().contains("key.fields"));
+    let mut view = open(server.port, "seen", &[UPSERT, &[("key.fields", "id")]].concat());
+    assert_eq!(view.write(&batch(0, keyed(&[(1, r#"{"n":6}"#), (2, ""), (3, "{}")]))).await, Ok(vec![]));
+    assert_eq!(server.sql("TABLE seen ORDER BY id").await, "1|6;3|5");
+}
+
+async fn a_preview_changes_nothing(server: &Server) {
+    server.sql("CREATE TABLE tried (n int CHECK (n > 0))").await;
+    let batch = batch_of(0, 0, &[r#"{"n":1}"#, r#"{"n":0,"s":"a"}"#, r#"{"n":"x"}"#, r#"{"n":2}"#]);
+    for (table, columns, rejected) in [
+        ("tried", "n integer false, s text true", &[1, 2][..]),
+        ("tried_new", "n bigint true, s text true, _overflow jsonb true", &[]),
+    ] {
+        let forecast = open(server.port, table, &[NEW]).preview(&batch).await.unwrap();
+        let shown: Vec<_> =
+            forecast.columns.iter().map(|it| format!("{} {} {}", it.name, it.kind, it.is_changed)).collect();
+        assert_eq!(shown.join(", "), columns);
+        assert_eq!(indexes(&forecast.rejections), rejected);
+        assert_eq!(forecast.notes.iter().any(|it| it.contains("_overflow")), rejected.is_empty());
+    }
+    assert_eq!(
+        server.sql("TABLE tried; SELECT relname, relnatts FROM pg_class WHERE relname ~ '^tried'").await,
+        "tried|1"
+    );
+}
