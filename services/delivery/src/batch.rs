@@ -52,6 +52,8 @@ pub struct Record {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Bytes>)>,
+    /// Only if the record has become several rows: the number of this one. `Decoder::value` decodes it as usual.
+    pub row: Option<u32>,
     /// Only for a dead letter that is sent again. `partition` and `offset` are then those of the letter.
     pub origin: Option<Box<Origin>>,
 }
@@ -87,6 +89,7 @@ impl Record {
             headers: headers.collect(),
             key: read.key.map(&mut keep),
             value: read.value.map(keep),
+            row: None,
             origin: None,
         }
     }
@@ -96,13 +99,13 @@ impl Record {
         str::from_utf8(self.headers.iter().rfind(|(key, _)| key == name)?.1.as_deref()?).ok()
     }
 
-    /// Distinguishes the records of an aggregate in an id. Empty for other records.
+    /// Distinguishes the records of an aggregate, or the rows of a record, in an id. Empty for other records.
     pub(crate) fn part_suffix(&self) -> String {
         self.part().map(|part| format!("-{part}")).unwrap_or_default()
     }
 
     pub(crate) fn part(&self) -> Option<u32> {
-        self.header(PART_HEADER)?.parse().ok()
+        self.row.or_else(|| self.header(PART_HEADER)?.parse().ok())
     }
 
     /// The partition and offset that users see in the destination.
@@ -132,6 +135,16 @@ pub trait Decoder: Send + Sync {
     /// The key's fields. A key that is not a record or a JSON object has the one field `key`.
     fn key<'a>(&'a self, record: &'a Record) -> Result<Option<Row<'a>>, RowError>;
 
+    /// False for plain JSON.
+    fn has_schema(&self, _: &Record) -> bool {
+        false
+    }
+
+    /// The SQL type at the source of a field that the row has as text or JSON.
+    fn sql_type(&self, _: &Record, _field: &str) -> Option<&str> {
+        None
+    }
+
     /// Whether a jq expression filters or changes values, so that a destination must not copy their bytes.
     fn has_expression(&self) -> bool {
         false
@@ -141,9 +154,38 @@ pub trait Decoder: Send + Sync {
 /// Records stay encoded, and a destination decodes one at a time, so that memory follows the size of the batch.
 pub struct Batch {
     pub plan: Plan,
-    /// Sorted by partition and offset. Empty if the offsets of the plan hold only markers or aborted records.
+    /// The committed offsets before this batch, also of the task's partitions that do not advance.
+    pub starts: BTreeMap<i32, i64>,
+    /// In the order of application; each partition ascends by offset and row. Empty if the offsets of the plan hold
+    /// only markers or aborted records.
     pub records: Vec<Record>,
     pub decoder: Box<dyn Decoder>,
+    /// The destination writes the records before the first one that it rejects, and returns only that rejection. It
+    /// writes no row of that record.
+    pub stops_at_rejection: bool,
+    /// The table, index or prefix gets only some batches of the task, so their numbers and offsets have gaps.
+    pub is_sparse: bool,
+}
+
+impl Batch {
+    /// The index of the first row of the record that has the row at `index`.
+    pub fn record_start(&self, index: usize) -> usize {
+        let Some(own) = self.records.get(index) else { return index };
+        let is_other = |it: &Record| (it.partition, it.offset) != (own.partition, own.offset);
+        self.records[..index].iter().rposition(is_other).map_or(0, |at| at + 1)
+    }
+
+    /// The offsets that the task commits if the batch stops at the record at `index`.
+    pub fn ends_before(&self, index: usize) -> BTreeMap<i32, i64> {
+        let ends = self.plan.offsets.iter().map(|(partition, range)| (*partition, range.end));
+        ends_without(ends.collect(), &self.records[index..])
+    }
+}
+
+/// Lowers the ends of a batch, so that they exclude its last records.
+pub(crate) fn ends_without(mut ends: BTreeMap<i32, i64>, rest: &[Record]) -> BTreeMap<i32, i64> {
+    ends.extend(rest.iter().rev().map(|record| (record.partition, record.offset)));
+    ends
 }
 
 const RECORDS_PER_TURN: usize = 64;
@@ -159,6 +201,16 @@ pub async fn share_thread(index: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shortened_batch_ends_at_the_first_remaining_record_of_each_partition() {
+        let rest = [(1, 4), (2, 0), (1, 7)].map(|(partition, offset)| Record {
+            partition,
+            offset,
+            ..Record::default()
+        });
+        assert_eq!(ends_without([(0, 9), (1, 9), (2, 9)].into(), &rest), [(0, 9), (1, 4), (2, 0)].into());
+    }
 
     #[test]
     fn the_next_batch_has_higher_versions_also_after_millions_of_offsets() {

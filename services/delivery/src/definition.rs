@@ -1,23 +1,43 @@
 //! The settings of a delivery. Those that the runner does not know belong to the destination.
 
+mod policy;
+
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use admin::deliveries::operations::group_in;
-use metadata::deliveries::{self, BATCH_BYTES_DEFAULT, TASKS_MAX};
+use metadata::deliveries::{self, Selection, TASKS_MAX};
 use protocol::InternalTopic;
-use rows::Expression;
 use wire::client::{EARLIEST, LATEST};
 
-use crate::decoding::Framing;
-use crate::options::{Options, SettingError};
+pub(crate) use self::policy::Policy;
+use crate::changes::{Changes, MODE, Mode};
+use crate::options::{Flag, Number, Options, SettingError, Table, Text, has_effect_on_output, settings};
+use crate::{decoding, destinations, function};
 
-/// These settings, and those that start with one and a dot, do not change what a batch becomes. Correcting a credential
-/// during an outage therefore repeats no record.
-const WITHOUT_EFFECT_ON_OUTPUT: &str = "from interval batch.bytes paused dead.letter.topic secret credentials user aws azure \
-    google iam ssl catalog.aws catalog.client catalog.oauth catalog.vended schema.registry request.timeout ack.timeout \
-    maintenance snapshots transform";
+settings! { SETTINGS;
+    TOPIC: Text = Text, "topic", Output, "The topic to read.";
+    TOPIC_PATTERN: Text = Text, "topic.pattern", Operation,
+        "In place of `topic`: a regular expression for the whole name of [several topics](../guides/delivery-topics.md).";
+    TO: Text = Text, "to", Output, "The URL of the destination.";
+    FROM: Text = Text, "from" = "latest", Operation,
+        "Where a new or reset delivery starts: `earliest`, `latest`, a time, or `group:NAME` for the offsets of a \
+         consumer group.";
+    INTERVAL: Text = Text, "interval" = "60s", Operation, "How long a batch waits after its first record, from `1s` to `1h`.";
+    BATCH_BYTES: Number = Number(1 << 10..=1 << 30), "batch.bytes" = "33554432", Operation,
+        "The size at which a batch is written earlier.";
+    TASKS: Number = Number(1..=TASKS_MAX as u64), "tasks" = "1", Output, "How many tasks share the partitions.";
+    DEAD_LETTER_TOPIC: Text = Text, "dead.letter.topic", Operation,
+        "The topic for rejected records, by default `NAME.dead-letters`. It is created if it is missing.";
+    KPL_UNPACK: Flag = Flag, "kpl.unpack", Output,
+        "Replaces each [KPL aggregate](../guides/kinesis.md#streams-and-topics) with its records. Not for tables, \
+         upserts, `on.reject=stop`, or a `jq` with several outputs.";
+    PAUSED: Flag = Flag, "paused", Operation, "Set by `weir delivery pause`.";
+    CREDENTIALS: Text = Text, "credentials", Operation, "The name of credentials that the operator has granted.";
+}
+
+pub(crate) const TABLES: &[Table] =
+    &[SETTINGS, policy::SETTINGS, destinations::ROUTE_SETTINGS, destinations::error_output::SETTINGS];
 
 const NOT_FOR_FUNCTIONS: [&str; 6] =
     ["interval", "jq", "kpl.unpack", "schemas", "schema.registry.url", "transform"];
@@ -26,7 +46,9 @@ const NOT_FOR_FUNCTIONS: [&str; 6] =
 #[derive(Clone)]
 pub struct Definition {
     pub name: String,
+    /// Empty with a pattern.
     pub topic: String,
+    pub selection: Selection,
     pub to: String,
     /// A time in milliseconds, `EARLIEST` or `LATEST`. Only a reset uses it.
     pub from: i64,
@@ -35,97 +57,157 @@ pub struct Definition {
     pub interval: Duration,
     pub batch_bytes: usize,
     pub tasks: u32,
-    pub expression: Option<Arc<Expression>>,
-    pub framing: Framing,
+    pub decoding: decoding::Settings,
+    pub(crate) policy: Policy,
     pub(crate) unpacks_aggregates: bool,
     pub dead_letter_topic: String,
     pub is_paused: bool,
     /// The settings of the destination.
     pub options: Options,
     /// The settings that decide what a batch becomes, without secrets.
-    pub(crate) output_settings: String,
+    output_settings: BTreeMap<String, String>,
 }
 
 impl Definition {
     pub fn parse(name: &str, settings: &BTreeMap<String, String>) -> Result<Definition, SettingError> {
         deliveries::check_name(name).map_err(SettingError::Name)?;
         let mut options = Options::new(settings.clone());
-        let topic = options.required("topic")?;
-        let dead_letter_topic = options.text("dead.letter.topic").unwrap_or(format!("{name}.dead-letters"));
-        metadata::topic_name::check(&dead_letter_topic)
-            .map_err(|why| SettingError::Name(why).within("dead.letter.topic"))?;
-        if dead_letter_topic == topic || InternalTopic::of(&dead_letter_topic).is_some() {
-            return Err(SettingError::invalid(
-                "dead.letter.topic",
-                "must differ from topic, and from the cluster's own topics",
-            ));
+        let dead_letter_topic = options.find(&DEAD_LETTER_TOPIC)?.unwrap_or(format!("{name}.dead-letters"));
+        let selection = read_selection(name, &dead_letter_topic, &mut options)?;
+        let to = options.get(&TO)?;
+        let is_function = function::is_url(&to);
+        if is_function {
+            check_function(&selection, &options)?;
         }
-        let (to, from) = (options.required("to")?, options.text("from"));
-        let is_function = crate::function::is_url(&to);
-        if let Some(name) = NOT_FOR_FUNCTIONS.into_iter().find(|it| is_function && options.text(it).is_some())
-        {
-            return Err(SettingError::conflict(format!(
-                "{name} has no effect on a function, which has the settings window and filter"
-            )));
+        let from = options.get(&FROM)?;
+        let mut output_settings = settings.clone();
+        output_settings.retain(|name, _| has_effect_on_output(name));
+        let definition = Definition {
+            name: name.to_owned(),
+            topic: selection.topic().unwrap_or_default().to_owned(),
+            selection,
+            to,
+            from: start_time(&from)?,
+            from_group: group_in(&from).map(str::to_owned),
+            interval: interval_of(&options.get(&INTERVAL)?)?,
+            batch_bytes: options.get(&BATCH_BYTES)? as usize,
+            tasks: options.get(&TASKS)? as u32,
+            decoding: if is_function {
+                decoding::Settings::raw()
+            } else {
+                decoding::Settings::new(&mut options)?
+            },
+            policy: if is_function { Policy::default() } else { Policy::new(&mut options)? },
+            unpacks_aggregates: options.get(&KPL_UNPACK)?,
+            dead_letter_topic,
+            is_paused: options.get(&PAUSED)?,
+            options,
+            output_settings,
+        };
+        if definition.unpacks_aggregates {
+            definition.check_aggregates()?;
         }
-        let from_group = from.as_deref().and_then(group_in).map(str::to_owned);
-        let from = match from.as_deref() {
-            _ if from_group.is_some() => EARLIEST,
-            None | Some("latest") => LATEST,
-            Some("earliest") => EARLIEST,
-            Some(time) => admin::moment::time_ms(time).ok().filter(|ms| *ms >= 0).ok_or_else(|| {
-                SettingError::value("from", time, "be earliest, latest, a time or group:NAME")
-            })?,
-        };
-        let compile = |text: String| {
-            Expression::compile(&text)
-                .map_err(|error| SettingError::invalid("jq", format!("is invalid: {error}")))
-        };
-        // The id of a key that nothing reads must not cost a request, or count as a change of the batch.
-        let all = if reads_keys(options.clone()) { Framing::KeysAndValues } else { Framing::Values };
-        let framings = [("all", all), ("values", Framing::Values), ("none", Framing::None)];
-        // Tables remember their progress and their rejections by offset, which the records of an aggregate share.
-        let unpacks_aggregates = options.flag("kpl.unpack")?;
+        Ok(definition)
+    }
+
+    /// Tables and stopped partitions remember their progress by offset, which the records of an aggregate share.
+    fn check_aggregates(&self) -> Result<(), SettingError> {
         let is_table =
-            ["iceberg", "postgres", "redshift", "clickhouse"].iter().any(|kind| to.starts_with(kind));
-        if unpacks_aggregates && (is_table || options.clone().choice("mode", &[("append", ())]).is_err()) {
+            ["iceberg", "postgres", "redshift", "clickhouse"].iter().any(|kind| self.to.starts_with(kind));
+        if is_table || self.is_keyed() {
             return Err(SettingError::conflict("kpl.unpack is not possible for tables and upserts"));
         }
-        let mut output = settings.clone();
-        output.retain(|name, _| has_effect_on_output(name));
-        Ok(Definition {
-            name: name.to_owned(),
-            topic,
-            to,
-            from,
-            from_group,
-            interval: interval_of(&options.text("interval").unwrap_or_default())?,
-            batch_bytes: options.number_in("batch.bytes", 1 << 10..=1 << 30)?.unwrap_or(BATCH_BYTES_DEFAULT)
-                as usize,
-            tasks: options.number_in("tasks", 1..=TASKS_MAX.into())?.unwrap_or(1) as u32,
-            expression: options.text("jq").map(compile).transpose()?.map(Arc::new),
-            framing: if is_function { Framing::None } else { options.choice("schemas", &framings)? },
-            unpacks_aggregates,
-            dead_letter_topic,
-            is_paused: options.flag("paused")?,
-            options,
-            output_settings: serde_json::json!(output).to_string(),
-        })
+        if self.policy.waits() {
+            return Err(SettingError::conflict(
+                "kpl.unpack is not possible with on.reject=stop or reject.retry.time",
+            ));
+        }
+        Ok(())
     }
 
     /// The group of the offsets. The transactional id of a task adds a dot and its number.
     pub fn group(&self) -> String {
         deliveries::group_of(&self.name)
     }
+
+    pub(crate) fn has_pattern(&self) -> bool {
+        self.selection.topic().is_none()
+    }
+
+    /// Whether records replace and delete rows.
+    pub(crate) fn is_keyed(&self) -> bool {
+        is_keyed(&self.options)
+    }
+
+    /// None for appends. The destination reports invalid settings.
+    pub(crate) fn keyed_changes(&self) -> Option<Changes> {
+        Changes::new(&mut self.options.clone()).ok().filter(|changes| changes.mode() != Mode::Append)
+    }
+
+    /// The text for the digest of a plan.
+    pub(crate) fn output_text(&self) -> String {
+        serde_json::json!(self.output_settings).to_string()
+    }
+
+    /// The same with another value of `tasks`, or none. Stored digests include it, although it changes no batch.
+    pub(crate) fn output_text_with(&self, tasks: Option<u32>) -> String {
+        let mut settings = self.output_settings.clone();
+        settings.remove(TASKS.name);
+        settings.extend(tasks.map(|count| (TASKS.name.to_owned(), count.to_string())));
+        serde_json::json!(settings).to_string()
+    }
 }
 
-fn reads_keys(mut options: Options) -> bool {
-    options.text("metadata.field").is_some() || options.choice("mode", &[("append", ())]).is_err()
+fn is_keyed(options: &Options) -> bool {
+    !matches!(options.peek(&MODE), Ok(None | Some(Mode::Append)))
 }
 
-fn has_effect_on_output(name: &str) -> bool {
-    let mut rests = WITHOUT_EFFECT_ON_OUTPUT.split(' ').filter_map(|start| name.strip_prefix(start));
-    !rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+fn read_selection(
+    name: &str,
+    dead_letter_topic: &str,
+    options: &mut Options,
+) -> Result<Selection, SettingError> {
+    let topic = options.find(&TOPIC)?.unwrap_or_default();
+    let pattern = options.find(&TOPIC_PATTERN)?.unwrap_or_default();
+    let selection = Selection::new(name, &topic, &pattern, dead_letter_topic)
+        .map_err(|why| SettingError::Name(why.to_string()))?;
+    metadata::topic_name::check(dead_letter_topic)
+        .map_err(|why| SettingError::Name(why).within(DEAD_LETTER_TOPIC.name))?;
+    if selection.matches(dead_letter_topic) || InternalTopic::of(dead_letter_topic).is_some() {
+        return Err(SettingError::invalid(
+            DEAD_LETTER_TOPIC.name,
+            "must differ from topic, and from the cluster's own topics",
+        ));
+    }
+    Ok(selection)
+}
+
+fn check_function(selection: &Selection, options: &Options) -> Result<(), SettingError> {
+    if selection.topic().is_none() {
+        return Err(SettingError::conflict(
+            "topic.pattern is not possible for a function, which reads one topic",
+        ));
+    }
+    match NOT_FOR_FUNCTIONS.into_iter().find(|name| options.contains(name)) {
+        Some(name) => Err(SettingError::conflict(format!(
+            "{name} has no effect on a function, which has the settings window and filter"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn start_time(from: &str) -> Result<i64, SettingError> {
+    match from {
+        "latest" => Ok(LATEST),
+        "earliest" => Ok(EARLIEST),
+        group if group_in(group).is_some() => Ok(EARLIEST),
+        time => {
+            let time_ms = admin::moment::time_ms(time).ok().filter(|ms| *ms >= 0);
+            time_ms.ok_or_else(|| {
+                SettingError::value(FROM.name, time, "be earliest, latest, a time or group:NAME")
+            })
+        }
+    }
 }
 
 /// Reads the setting `interval`. Empty gives the default.
@@ -140,6 +222,7 @@ pub(crate) fn interval_of(text: &str) -> Result<Duration, SettingError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::decoding::Framing;
 
     fn with(name: &str, value: &str) -> Result<Definition, SettingError> {
         let settings = [("topic", "t"), ("to", "s3://b"), (name, value)];
@@ -152,6 +235,8 @@ mod tests {
             ("interval", "2h"),
             ("tasks", "0"),
             ("from", "x"),
+            ("on.reject", "x"),
+            ("skip", "t:0"),
             ("batch.bytes", "1"),
             ("dead.letter.topic", "t"),
             ("dead.letter.topic", "a/b"),
@@ -159,6 +244,13 @@ mod tests {
         ] {
             assert!(with(name, value).err().unwrap().to_string().starts_with(name));
         }
+    }
+
+    #[test]
+    fn the_defaults_are_those_that_the_dispatcher_assumes() {
+        let definition = with("tasks", "1").unwrap();
+        assert_eq!(definition.batch_bytes as u64, deliveries::BATCH_BYTES_DEFAULT);
+        assert_eq!(definition.interval, interval_of("").unwrap());
     }
 
     #[test]
@@ -173,7 +265,7 @@ mod tests {
 
     #[test]
     fn the_schemas_of_keys_are_loaded_only_if_the_destination_reads_keys() {
-        let of = |name, value| with(name, value).unwrap().framing;
+        let of = |name, value| with(name, value).unwrap().decoding.framing;
         assert_eq!([of("format", "json"), of("mode", "append")], [Framing::Values; 2]);
         assert_eq!([of("metadata.field", "m"), of("mode", "upsert")], [Framing::KeysAndValues; 2]);
     }

@@ -1,7 +1,9 @@
 //! What the runner needs from a destination, and what a destination gets from the node.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bucket::Bucket;
 use futures_util::future::BoxFuture;
@@ -9,6 +11,7 @@ use host::Host;
 
 use crate::allowed::{AllowError, AllowedDestinations};
 use crate::batch::{Batch, Plan, Record};
+use crate::destinations::Routes;
 use crate::function::Function;
 
 /// Encodes, sends and classifies the result. The runner batches, retries, writes dead letters and commits.
@@ -19,6 +22,11 @@ pub trait Destination: Send {
     /// Writes the batch so that a repetition has no effect and returns the same rejections, also if an earlier attempt
     /// is still running in another process. The future may be dropped at any time. Each request has a time-out.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>>;
+
+    /// Takes the path of `write` as far as it can without a lasting change, and reports all rejections.
+    fn preview<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(std::future::ready(Ok(Forecast::default())))
+    }
 
     /// Gets the records that the transform and the destination have rejected, before they become dead letters. A
     /// repetition has no effect.
@@ -39,9 +47,33 @@ pub trait Destination: Send {
     fn function(&self) -> Option<Arc<Function>> {
         None
     }
+
+    /// With routes, the runner opens a destination for each topic and table, and does not write to this one.
+    fn routes(&self) -> Option<Arc<Routes>> {
+        None
+    }
 }
 
-/// A record that becomes a dead letter.
+/// What a batch would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// Those of the table after the batch. Empty if the destination has none.
+    pub columns: Vec<ForecastColumn>,
+    pub rejections: Vec<Rejection>,
+    /// What else the user should know, such as values that would go to the overflow column.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForecastColumn {
+    pub name: String,
+    /// In the words of the destination.
+    pub kind: String,
+    /// The batch would add or widen it.
+    pub is_changed: bool,
+}
+
+/// A record that the destination does not store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     /// In `Batch::records`.
@@ -52,12 +84,18 @@ pub struct Rejection {
 /// Why a batch was not written completely. The runner repeats it without end. The texts contain no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// An outage, a time-out or throttling.
+    /// An outage, a time-out, or throttling without a time.
     #[error("{0}")]
     Unavailable(String),
     /// A person must act, for example on wrong credentials or a missing table.
     #[error("{0}")]
     Refused(String),
+    /// The server has said how long to wait.
+    #[error("{0}")]
+    Throttled(String, Duration),
+    /// The destination has lost committed batches. The runner goes back to these offsets, under a new delivery id.
+    #[error("{0}")]
+    Behind(String, BTreeMap<i32, i64>),
 }
 
 /// Why an object store cannot be opened.
@@ -69,8 +107,6 @@ pub enum StoreError {
         "with node.credentials, a delivery cannot select the encryption; make it the default of the bucket"
     )]
     Encryption,
-    #[error("aws.region is not valid: use only letters, digits and hyphens")]
-    Region,
     /// The client of the store rejects the URL or the credentials.
     #[error("{0}")]
     Open(String),
@@ -92,4 +128,22 @@ pub struct Context {
     /// The trusted certificates of the machine.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     pub open_bucket: OpenBucket,
+    pub pools: Arc<Pools>,
+}
+
+/// What the tables of one task share, such as connections and tokens.
+#[derive(Default)]
+pub struct Pools(host::Mutex<Vec<(String, Arc<dyn Any + Send + Sync>)>>);
+
+impl Pools {
+    /// The first value of this type that was offered with this key.
+    pub fn share<T: Any + Send + Sync>(&self, key: &str, offered: T) -> Arc<T> {
+        let mut all = self.0.lock();
+        let known = all.iter().filter(|it| it.0 == key).find_map(|it| Arc::clone(&it.1).downcast().ok());
+        known.unwrap_or_else(|| {
+            let shared = Arc::new(offered);
+            all.push((key.to_owned(), Arc::<T>::clone(&shared)));
+            shared
+        })
+    }
 }

@@ -4,28 +4,39 @@ use web::UrlParts;
 
 pub mod clickhouse;
 pub mod endpoint;
-mod error_output;
+pub(crate) mod error_output;
 pub mod http;
 pub mod iceberg;
+mod keyed;
 pub mod objects;
 pub mod opensearch;
 mod payload;
 pub mod postgres;
 mod requests;
+mod routes;
 pub mod splunk;
 mod tables;
 mod template;
 
 pub(crate) use self::payload::guid;
+pub use self::routes::Routes;
+pub(crate) use self::routes::{Fields, SETTINGS as ROUTE_SETTINGS};
 pub use self::tables::NameError;
 pub use self::template::TemplateError;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination};
-use crate::options::SettingError;
+use crate::options::{Options, SettingError};
 
 /// Checks the settings of the destination, and does no I/O. Errors do not repeat the URL, which may contain a password.
 pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destination>, SettingError> {
-    let scheme = UrlParts::of(&definition.to).map_or("", |url| url.scheme);
+    match Routes::new(definition, context)? {
+        Some(routes) => routes.into_destination(),
+        None => open_one(&definition.to, definition.options.clone(), context),
+    }
+}
+
+fn open_one(to: &str, all: Options, context: &Context) -> Result<Box<dyn Destination>, SettingError> {
+    let scheme = UrlParts::of(to).map_or("", |url| url.scheme);
     let open = match scheme.split_once('+').unwrap_or(("", scheme)) {
         ("", "s3" | "gs" | "az" | "file") => objects::open,
         ("", "http" | "https") => http::open,
@@ -41,10 +52,9 @@ pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destin
             ));
         }
     };
-    let mut options = definition.options.clone();
-    let destination = open(&definition.to, &mut options, context)?;
-    let destination =
-        error_output::ErrorOutput::add(destination, &mut options, definition.options.clone(), context)?;
+    let mut options = all.clone();
+    let destination = open(to, &mut options, context)?;
+    let destination = error_output::ErrorOutput::add(destination, &mut options, all, context)?;
     options.finish()?;
     Ok(destination)
 }

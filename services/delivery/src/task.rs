@@ -1,38 +1,57 @@
 //! What a node or a command does with a delivery: run a task, reset it, send dead letters again, and try it out.
 
 mod aggregates;
+mod arrangement;
+mod feed;
+mod journal;
+mod lanes;
 mod ledger;
 pub(crate) mod letters;
+mod memory;
+mod pattern;
+mod pending;
 mod preview;
+mod reset;
 mod runner;
+mod shared;
 mod source;
 mod staging;
+mod tables;
 pub(crate) mod topics;
+mod waiting_letters;
 
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
+use admin::deliveries::{Gap, State, StoppedRecord, TopicDescription};
 use admin::{AdminError, Client};
 use client::consumer::Connections;
 use client::{ClientError, ErrorKind};
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use wire::client::ClusterError;
 
-pub(crate) use self::ledger::describe;
+use self::ledger::Input;
 pub use self::ledger::restored_metadata;
-use self::ledger::{Header, Input, Ledger};
-pub use self::preview::{Preview, dry_run};
+pub use self::reset::{reset, reset_at};
 use self::runner::Runner;
+use self::shared::Shared;
+pub(crate) use self::topics::describe;
 use crate::decoding::SchemaSource;
 use crate::definition::Definition;
 use crate::destination::{Destination, Failure};
 use crate::function::transform::Transform;
+use crate::service::Budget;
+
+/// The longest wait that a server can demand.
+const THROTTLE_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TaskError {
     #[error("{0}")]
     Unavailable(String),
+    /// The server has said how long to wait.
+    #[error("{0}")]
+    Throttled(String, Duration),
     /// A person must act. The task keeps trying.
     #[error("{0}")]
     Stopped(String),
@@ -44,9 +63,22 @@ pub enum TaskError {
 }
 
 impl TaskError {
+    /// The next attempt must wait at least this long.
+    pub(crate) fn wait_min(&self) -> Duration {
+        match self {
+            TaskError::Throttled(_, wait) => THROTTLE_MAX.min(*wait),
+            _ => Duration::ZERO,
+        }
+    }
+
+    fn needs_action(&self) -> bool {
+        matches!(self, TaskError::Stopped(_))
+    }
+
     /// Puts `context` before the text.
     pub(crate) fn after(&self, context: &str) -> TaskError {
         match self {
+            TaskError::Throttled(_, wait) => TaskError::Throttled(format!("{context}: {self}"), *wait),
             TaskError::Unavailable(_) | TaskError::Fenced => {
                 TaskError::Unavailable(format!("{context}: {self}"))
             }
@@ -61,6 +93,7 @@ impl From<TaskError> for Failure {
     fn from(error: TaskError) -> Failure {
         match error {
             TaskError::Stopped(text) | TaskError::TooLarge(text) => Failure::Refused(text),
+            TaskError::Throttled(text, wait) => Failure::Throttled(text, wait),
             error => Failure::Unavailable(error.to_string()),
         }
     }
@@ -100,7 +133,8 @@ impl From<Failure> for TaskError {
     fn from(failure: Failure) -> TaskError {
         match failure {
             Failure::Unavailable(text) => TaskError::Unavailable(text),
-            Failure::Refused(text) => TaskError::Stopped(text),
+            Failure::Throttled(text, wait) => TaskError::Throttled(text, wait),
+            Failure::Refused(text) | Failure::Behind(text, _) => TaskError::Stopped(text),
         }
     }
 }
@@ -110,6 +144,8 @@ pub enum Step {
     #[default]
     Starting,
     Paused,
+    /// Other tasks have all partitions of the topic.
+    Unassigned,
     Reading,
     Planning,
     Writing,
@@ -132,8 +168,26 @@ pub struct Status {
     pub changed_batches: u64,
     /// The offsets in all gaps.
     pub lost_offsets: u64,
-    /// The latest offsets that were deleted before their delivery, with their partition.
-    pub gaps: Vec<(i32, Range<i64>)>,
+    /// The latest offsets that were deleted before their delivery.
+    pub gaps: Vec<Gap>,
+    pub stopped_records: Vec<StoppedRecord>,
+    /// Those of the whole delivery, also from before the start. Only task 0 counts them.
+    pub waiting_dead_letters: u64,
+    pub mostly_rejected: Option<String>,
+    /// Only with a pattern.
+    pub topics: Vec<TopicDescription>,
+}
+
+impl Status {
+    pub fn state(&self) -> State {
+        match (&self.error, self.step) {
+            (Some(TaskError::Stopped(_)), _) => State::Stopped,
+            (Some(TaskError::Fenced), _) | (None, Step::Starting) => State::Starting,
+            (Some(_), _) => State::Retrying,
+            (None, Step::Paused) => State::Paused,
+            (None, _) => State::Running,
+        }
+    }
 }
 
 /// Deliberate faults, which the simulation must find.
@@ -143,65 +197,16 @@ pub struct Broken {
     pub commits_before_write: bool,
     pub drops_dead_letters: bool,
     pub transforms_again: bool,
+    pub drops_plan_in_handover: bool,
+    pub commits_past_stop: bool,
 }
 
 pub fn connections(client: &Client) -> Connections {
     Connections { host: client.host.clone(), cluster: client.cluster.clone() }
 }
 
-/// Sets the offsets to `from`, under a new delivery id. A new delivery needs this once. Stop the tasks before it, and
-/// repeat it after an error.
-pub async fn reset(kafka: &Connections, definition: &Definition) -> Result<(), TaskError> {
-    reset_at(kafka, definition, None).await
-}
-
-/// Like `reset`, but with a `version` it is fenced if a later version of the definition has started.
-pub async fn reset_at(
-    kafka: &Connections,
-    definition: &Definition,
-    version: Option<u64>,
-) -> Result<(), TaskError> {
-    let input = Input::records(definition);
-    let header = Header { version: version.unwrap_or(0), ..Header::new(kafka, &input).await? };
-    let given = offsets_of_group(kafka, definition).await?;
-    for task in 0..input.tasks {
-        let mut ledger = Ledger::open(kafka, &input, task).await?;
-        match (ledger.load(kafka).await, version) {
-            (Ok(Some(stored)), Some(version)) if stored.header.version > version => {
-                return Err(TaskError::Fenced);
-            }
-            (Err(error @ TaskError::Unavailable(_)), _) => return Err(error),
-            _ => ledger.start(kafka, header.clone(), definition.from, &given).await?,
-        };
-    }
-    Ok(())
-}
-
-/// The offsets that `from=group:NAME` selects.
-pub(crate) async fn offsets_of_group(
-    kafka: &Connections,
-    of: &Definition,
-) -> Result<BTreeMap<i32, i64>, TaskError> {
-    let Some(group) = &of.from_group else { return Ok(BTreeMap::new()) };
-    let mut committed = kafka.cluster.confirmed_offsets(&group.as_str().into()).await?;
-    committed.retain(|(topic, _), _| topic.as_str() == of.topic);
-    if committed.is_empty() {
-        return Err(TaskError::Stopped(format!(
-            "group {group} has no offsets of topic {}; change from",
-            of.topic
-        )));
-    }
-    Ok(committed.into_iter().map(|((_, index), it)| (index, it.offset)).collect())
-}
-
-/// Fails if the topic is missing, or has fewer partitions than the delivery has tasks.
-pub async fn check_topic(kafka: &Connections, definition: &Definition) -> Result<(), TaskError> {
-    Header::new(kafka, &Input::records(definition)).await.map(drop)
-}
-
 pub fn check_resend(definition: &Definition) -> Result<(), TaskError> {
-    let mode = definition.options.clone().text("mode");
-    if mode.is_some_and(|mode| !mode.trim().eq_ignore_ascii_case("append")) {
+    if definition.is_keyed() {
         return Err(TaskError::Stopped(
             "dead letters can be sent again only with mode=append, because they could replace newer rows; produce \
              the records again instead"
@@ -230,14 +235,53 @@ pub struct Task {
     pub transform: Option<Transform>,
     pub schemas: Option<Arc<dyn SchemaSource>>,
     pub status: watch::Sender<Status>,
+    pub budget: Budget,
+    /// Each batch holds a read lock until it ends or fails. A caller that gets the write lock can drop the task without
+    /// interrupting a batch.
+    pub gate: Arc<RwLock<()>>,
     pub broken: Broken,
 }
 
 impl Task {
+    /// The first task, without a transform, a registry or a limit for its memory.
+    pub fn new(kafka: Connections, definition: Definition, destination: Box<dyn Destination>) -> Task {
+        Task {
+            kafka,
+            definition,
+            version: 0,
+            index: 0,
+            destination,
+            transform: None,
+            schemas: None,
+            status: watch::Sender::default(),
+            budget: Budget::default(),
+            gate: Arc::default(),
+            broken: Broken::default(),
+        }
+    }
+
+    fn into_runner(self, input: Input) -> Box<Runner> {
+        let (task, destination) = Shared::new(self);
+        Runner::alone(&task, input, destination)
+    }
+
     /// Returns only if the task is fenced. The caller then starts it again if it is still the owner.
     pub async fn run(self) {
-        let input = Input::records(&self.definition);
-        Box::pin(Runner::new(self, input).run()).await;
+        let (task, destination) = Shared::new(self);
+        let work = async {
+            match task.definition.selection.topic() {
+                Some(topic) => {
+                    Runner::alone(&task, Input::records(&task.definition, topic), destination).run().await
+                }
+                None => Box::pin(pattern::run(&task)).await,
+            }
+        };
+        // Cancellation is safe: it is the same as a crash.
+        tokio::select! {
+            biased;
+            () = Box::pin(work) => {}
+            () = Box::pin(waiting_letters::watch(&task)), if task.index == 0 => {}
+        }
     }
 
     /// Takes the records from a group, whose members share the work. It needs no reset. When `stops` becomes true, it
@@ -249,19 +293,25 @@ impl Task {
             .ok_or(TaskError::Stopped("only a function can join a group".to_owned()))?;
         let (Group::Consumer(name) | Group::Share(name)) = group;
         function.join(&group)?;
-        let input = Input { group: name.to_owned(), ..Input::records(&self.definition) };
+        let input =
+            Input { group: name.to_owned(), ..Input::records(&self.definition, &self.definition.topic) };
         match group {
-            Group::Consumer(_) => Box::pin(Runner::new(self, input).run_in_group(function, stops)).await,
-            Group::Share(_) => Box::pin(Runner::new(self, input).run_in_share_group(function, stops)).await,
+            Group::Consumer(_) => Box::pin(self.into_runner(input).run_in_group(function, stops)).await,
+            Group::Share(_) => Box::pin(self.into_runner(input).run_in_share_group(function, stops)).await,
         }
     }
 
     /// Delivers the dead letters that exist now and were not sent again before. Those that are rejected become new dead
     /// letters. Tasks may run meanwhile. After an error, another call continues the work.
-    pub async fn resend(mut self) -> Result<(), TaskError> {
+    pub async fn resend(self) -> Result<(), TaskError> {
         check_resend(&self.definition)?;
-        self.index = 0;
         let input = Input::letters(&self.definition);
-        Box::pin(Runner::new(self, input).resend()).await
+        Box::pin(Task { index: 0, ..self }.into_runner(input).resend()).await
+    }
+
+    /// Marks the dead letters that exist now as handled. They stay in their topic.
+    pub async fn dismiss(self) -> Result<(), TaskError> {
+        let input = Input::letters(&self.definition);
+        Box::pin(Task { index: 0, ..self }.into_runner(input).dismiss()).await
     }
 }

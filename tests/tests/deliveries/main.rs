@@ -3,7 +3,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stderr, clippy::unwrap_used)]
 
 mod access;
+mod debezium;
 mod failover;
 mod functions;
+mod import;
 mod node;
+mod rejections;
 mod support;
+mod teams;
+mod topics;

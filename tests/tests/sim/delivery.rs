@@ -2,6 +2,7 @@
 //! at the start of a step or within it: with a crash, a pause, lost responses, a broker's crash, or only its successor.
 
 mod functions;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +50,10 @@ fn connect(cluster: &Cluster, host: &Host, options: ClusterOptions) -> Connectio
 }
 
 fn definition() -> Definition {
+    definition_with(&[])
+}
+
+fn definition_with(further: &[(&str, &str)]) -> Definition {
     let settings = [
         ("topic", "t"),
         ("to", "s3://lake"),
@@ -56,7 +61,8 @@ fn definition() -> Definition {
         ("interval", "1s"),
         ("batch.bytes", "1024"),
     ];
-    Definition::parse("d", &settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()).unwrap()
+    let all = settings.iter().chain(further).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    Definition::parse("d", &all.collect()).unwrap()
 }
 
 /// Creates the topics and the delivery.
@@ -77,7 +83,11 @@ fn prepare(seed: u64, layout: Layout) -> Cluster {
 }
 
 /// Writes one transaction.
-fn produce(cluster: &Cluster, values: &[String], commits: bool) {
+pub(crate) fn produce(cluster: &Cluster, values: &[String], commits: bool) {
+    produce_to(cluster, &[("t", 0), ("t", 1), ("t", 2)], values, commits);
+}
+
+fn produce_to(cluster: &Cluster, partitions: &'static [(&str, i32)], values: &[String], commits: bool) {
     let kafka = connect(cluster, &cluster.world.host(), ClusterOptions::default());
     let values = values.to_vec();
     let produced = async move {
@@ -85,10 +95,10 @@ fn produce(cluster: &Cluster, values: &[String], commits: bool) {
         let transaction = Some(TransactionOptions { transactional_id: "app".into(), timeout });
         let options = ProducerOptions { transaction, ..Default::default() };
         let mut producer = Producer::new(&kafka.host, &kafka.cluster, options).await.unwrap();
-        for (number, value) in (0_i32..).zip(&values) {
+        for (&(topic, partition), value) in partitions.iter().cycle().zip(&values) {
             let timestamp_ms = kafka.host.clock().wall_ms();
             let record = NewRecord { timestamp_ms, key: None, value: Some(value.as_bytes()), headers: &[] };
-            producer.send(&"t".into(), number % 3, record).await.unwrap();
+            producer.send(&topic.into(), partition, record).await.unwrap();
         }
         if commits { producer.commit().await } else { producer.abort().await }.unwrap();
     };
@@ -102,6 +112,7 @@ fn context(cluster: &Cluster, host: &Host) -> Context {
         name: "d".to_owned(),
         allowed: Arc::new(AllowedDestinations::parse(&["s3://lake"]).unwrap()),
         tls: None,
+        pools: Arc::default(),
         open_bucket: Arc::new(move |_, _| Ok(bucket.clone())),
     }
 }
@@ -118,17 +129,7 @@ fn start(cluster: &Cluster, host: &Host, broken: task::Broken, transforms: bool)
     let (kafka, definition) = (connect(cluster, host, impatient()), definition());
     let destination = delivery::destinations::open(&definition, &context(cluster, host)).unwrap();
     let transform = transforms.then(|| functions::random_transform(host));
-    let task = Task {
-        kafka,
-        definition,
-        version: 0,
-        index: 0,
-        destination,
-        transform,
-        schemas: None,
-        status,
-        broken,
-    };
+    let task = Task { transform, status, broken, ..Task::new(kafka, definition, destination) };
     drop(host.spawn("delivery", task.run()));
     receiver
 }
@@ -192,14 +193,14 @@ fn delivered(cluster: &Cluster) -> Vec<String> {
 }
 
 #[derive(Debug, Default, PartialEq)]
-struct Violations {
+pub(crate) struct Violations {
     lost: usize,
     repeated: usize,
     aborted: usize,
 }
 
 impl Violations {
-    fn of(cluster: &Cluster, expected: &BTreeSet<String>) -> Violations {
+    pub(crate) fn of(cluster: &Cluster, expected: &BTreeSet<String>) -> Violations {
         let all = delivered(cluster);
         let found: BTreeSet<_> = all.iter().cloned().collect();
         let (lost, aborted) = (expected.difference(&found).count(), found.difference(expected).count());

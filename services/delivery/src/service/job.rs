@@ -4,15 +4,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::deliveries::{Counts, Gap, State};
+use admin::deliveries::{Counts, State};
 use futures_util::FutureExt;
 use host::Backoff;
-use metadata::deliveries::{PENDING, RESTORED};
-use tokio::sync::watch;
+use metadata::deliveries::{DISMISS, PENDING, RESTORED};
+use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 
+use super::Budget;
 use super::launch::{Access, Equipment, Launch, LaunchError};
 use super::messages::{Report, Role, Stored};
-use crate::task::{self, Broken, Status, Step, Task, TaskError};
+use crate::task::{self, Status, Step, Task, TaskError};
 
 /// How long a job that must stop may take to finish its batch.
 const STOP_WAIT: Duration = Duration::from_secs(20);
@@ -43,11 +44,18 @@ struct Run {
     assignment: Arc<Assignment>,
     role: Role,
     status: watch::Sender<Status>,
+    budget: Budget,
+    gate: Arc<RwLock<()>>,
     confirmations: watch::Receiver<Option<u64>>,
 }
 
 impl RunningJob {
-    pub(super) fn start(equipment: &Arc<Equipment>, assignment: &Arc<Assignment>, role: Role) -> RunningJob {
+    pub(super) fn start(
+        equipment: &Arc<Equipment>,
+        assignment: &Arc<Assignment>,
+        role: Role,
+        budget: Budget,
+    ) -> RunningJob {
         let (status, confirmations) = (watch::Sender::default(), watch::Sender::new(Some(0)));
         let (host, assignment) = (&equipment.host, Arc::clone(assignment));
         let job = RunningJob {
@@ -57,7 +65,15 @@ impl RunningJob {
             confirmations,
         };
         let confirmations = job.confirmations.subscribe();
-        let run = Run { equipment: Arc::clone(equipment), assignment, role, status, confirmations };
+        let run = Run {
+            equipment: Arc::clone(equipment),
+            assignment,
+            role,
+            status,
+            budget,
+            gate: Arc::default(),
+            confirmations,
+        };
         host.spawn_isolated("delivery", Box::pin(run.until_stopped()));
         job
     }
@@ -76,20 +92,9 @@ impl RunningJob {
 
     pub(super) fn report(&self) -> Report {
         let status = self.status.borrow();
-        let state = match (&status.error, status.step) {
-            (Some(TaskError::Stopped(_)), _) => State::Stopped,
-            (Some(TaskError::Fenced), _) | (None, Step::Starting) => State::Starting,
-            (Some(_), _) => State::Retrying,
-            (None, Step::Paused) => State::Paused,
-            (None, _) => State::Running,
-        };
+        let state = status.state();
         let short = |text: String| text[..text.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
         let Status { records, dead_letters, lost_offsets, changed_batches, .. } = *status;
-        let gap = |(partition, offsets): &(i32, std::ops::Range<i64>)| Gap {
-            partition: *partition,
-            start_offset: offsets.start,
-            end_offset: offsets.end,
-        };
         // A restore creates a delivery before its topic and offsets, and a reset would discard those.
         let is_restoring = state == State::Stopped && !self.assignment.stored.value(RESTORED).is_empty();
         let advice =
@@ -106,7 +111,11 @@ impl RunningJob {
             maintenance_error: status.maintenance_error.as_ref().map(|it| short(it.to_string())),
             oldest_undelivered_ms: status.oldest_undelivered_ms,
             counts: Counts { records, dead_letters, lost_offsets, changed_batches },
-            gaps: status.gaps.iter().map(gap).collect(),
+            gaps: status.gaps.clone(),
+            stopped_records: status.stopped_records.clone(),
+            waiting_dead_letters: status.waiting_dead_letters,
+            mostly_rejected: status.mostly_rejected.clone(),
+            topics: status.topics.clone(),
         }
     }
 }
@@ -115,26 +124,31 @@ impl Run {
     async fn until_stopped(self) {
         let stopped = async {
             let _ = self.confirmations.clone().wait_for(Option::is_none).await;
-            self.until_batch_ends().await;
+            self.until_batch_ends().await
         };
         // Cancellation is safe: for a task, it is the same as a crash.
         tokio::select! {
             biased;
-            () = stopped => {}
+            _closed = stopped => {}
             () = self.repeat() => {}
         }
     }
 
-    /// A batch that is repeated with other settings or credentials may appear twice.
-    async fn until_batch_ends(&self) {
+    /// A batch that is repeated with other settings or credentials may appear twice. No further one starts while the
+    /// result exists.
+    async fn until_batch_ends(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         let (mut status, records) = (self.status.subscribe(), self.status.borrow().records);
         let has_ended = |it: &Status| {
             !matches!(it.step, Step::Planning | Step::Writing | Step::Committing)
                 || it.error.is_some()
                 || it.records != records
         };
-        let ended = async { status.wait_for(has_ended).await.is_ok() };
-        let _ = self.equipment.host.clock().timeout(STOP_WAIT, ended).await;
+        let ended = async {
+            // The calls of a function do not pass the gate.
+            drop(status.wait_for(has_ended).await);
+            self.gate.write().await
+        };
+        self.equipment.host.clock().timeout(STOP_WAIT, ended).await.ok()
     }
 
     async fn repeat(&self) {
@@ -164,17 +178,20 @@ impl Run {
     /// Returns without an error if it must start again with new credentials.
     async fn attempt(&self) -> Result<(), TaskError> {
         let Assignment { stored, allowed } = &*self.assignment;
-        let Launch { access, definition, destination, transform, schemas } =
-            Launch::prepare(&self.equipment, stored, allowed)
-                .await
-                .map_err(|why| TaskError::Stopped(why.to_string()))?;
+        let Launch { access, task } = Launch::prepare(&self.equipment, stored, allowed)
+            .await
+            .map_err(|why| TaskError::Stopped(why.to_string()))?;
         access.check_permissions().await?;
         access.create_topics().await?;
         self.status.send_modify(|status| status.error = None);
-        let (kafka, version, status) = (access.kafka(), stored.version(), self.status.clone());
-        let (schemas, broken) = (Some(schemas), Broken::default());
-        let task =
-            Task { kafka, definition, version, index: 0, destination, transform, schemas, status, broken };
+        let version = stored.version();
+        let task = Task {
+            version,
+            status: self.status.clone(),
+            budget: self.budget.clone(),
+            gate: Arc::clone(&self.gate),
+            ..task
+        };
         let work = async {
             match self.role {
                 Role::Task(index) => {
@@ -182,6 +199,7 @@ impl Run {
                     return Err(TaskError::Fenced);
                 }
                 Role::Reset => task::reset_at(&task.kafka, &task.definition, Some(version)).await?,
+                Role::Resend if stored.value(PENDING) == DISMISS => task.dismiss().await?,
                 Role::Resend => task.resend().await?,
             }
             self.end_pending(&access).await

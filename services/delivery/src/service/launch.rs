@@ -6,25 +6,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use admin::Client;
-use admin::deliveries::{Outcome, Preview, TRIAL_TIME_MAX, Trial};
+use admin::deliveries::Trial;
 use bucket::Bucket;
-use client::consumer::Connections;
 use host::Host;
 use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORED, STATE};
 use wire::Principal;
+use wire::client::AwsCredentialSource;
 
 use super::grant::{Grant, GrantError};
 use super::messages::{Check, Needs, Stored};
 use super::schema_sources;
-use crate::allowed::{AllowError, AllowedDestinations};
-use crate::decoding::SchemaSource;
-use crate::definition::Definition;
-use crate::destination::{Context, Destination, StoreError};
+use crate::allowed::{AllowError, AllowedDestinations, for_user};
+use crate::definition::{CREDENTIALS, Definition};
+use crate::destination::{Context, Pools, StoreError};
 use crate::function::{self, transform::Transform};
 use crate::options::SettingError;
-use crate::task::{self, TaskError, topics};
-
-const CREDENTIALS: &str = "credentials";
+use crate::task::{self, Task, TaskError, topics};
 
 /// An object store that a destination wants to open.
 pub struct StoreRequest<'a> {
@@ -34,6 +31,7 @@ pub struct StoreRequest<'a> {
     pub allowed: &'a AllowedDestinations,
     /// The operator has granted the credentials of this process.
     pub has_node_credentials: bool,
+    pub pools: &'a Pools,
 }
 
 type Connect = dyn Fn(Principal, IpAddr) -> Result<Client, EquipmentError> + Send + Sync;
@@ -49,6 +47,8 @@ pub struct Equipment {
     /// The trusted certificates of the machine.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     pub credentials_dir: Option<PathBuf>,
+    /// The identity of this process at AWS. Only a grant passes it to a delivery.
+    pub aws: Option<AwsCredentialSource>,
 }
 
 /// Why the process cannot provide what a job needs.
@@ -68,8 +68,6 @@ pub(super) enum LaunchError {
     NoOwner,
     #[error("{why} (with the granted credentials {name}, which have their own destinations)")]
     GrantedSetting { name: String, why: SettingError },
-    #[error("the topic cannot be read in time")]
-    ReadTimedOut,
     #[error(transparent)]
     Setting(#[from] SettingError),
     #[error(transparent)]
@@ -87,10 +85,7 @@ pub(super) enum LaunchError {
 /// A delivery that can start. Preparing it contacts neither a broker nor the destination.
 pub(super) struct Launch {
     pub(super) access: Access,
-    pub(super) definition: Definition,
-    pub(super) destination: Box<dyn Destination>,
-    pub(super) transform: Option<Transform>,
-    pub(super) schemas: Arc<dyn SchemaSource>,
+    pub(super) task: Task,
 }
 
 /// What the delivery may do, which can be revoked while it runs.
@@ -116,14 +111,15 @@ impl Launch {
         let mut settings = stored.settings.clone();
         settings.retain(|name, _| !STATE.contains(&name.as_str()));
         let mut definition = Definition::parse(&stored.name, &settings)?;
+        let allowed = for_user(allowed, &principal);
         let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
-        let (allowed, grant) = match definition.options.text(CREDENTIALS) {
+        let (allowed, grant) = match definition.options.find(&CREDENTIALS)? {
             None => (AllowedDestinations::parse(&allowed)?, None),
             Some(name) => {
                 let grant =
                     Grant::read(&equipment.host, equipment.credentials_dir.as_deref(), &name, &principal)
                         .await?;
-                definition.options.replace(&grant.settings);
+                definition.options.replace(&grant.settings)?;
                 (grant.allowed(&allowed)?, Some((name, grant)))
             }
         };
@@ -150,57 +146,24 @@ impl Launch {
         };
         let is_restored =
             definition.is_paused && needs.pending.is_empty() && !stored.value(RESTORED).is_empty();
+        let task = Task {
+            transform,
+            schemas: Some(schemas),
+            ..Task::new(task::connections(&owner), definition, destination)
+        };
         let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };
-        Ok(Launch { access, definition, destination, transform, schemas })
+        Ok(Launch { access, task })
     }
 
     /// Changes nothing.
-    pub(super) async fn try_out(mut self, rows: usize) -> Result<Trial, LaunchError> {
-        let (kafka, clock) = (self.access.kafka(), self.access.owner.host.clock().clone());
-        let deadline = clock.now() + TRIAL_TIME_MAX;
-        let function = self.destination.function();
-        let functions = (function.as_deref(), self.transform.as_ref());
-        let read = async {
-            self.access.check_permissions().await?;
-            task::check_topic(&kafka, &self.definition).await?;
-            if self.access.needs.pending == RESEND {
-                task::check_resend(&self.definition)?;
-            }
-            if self.access.needs.pending == RESET {
-                task::offsets_of_group(&kafka, &self.definition).await?;
-            }
-            match rows {
-                0 => Ok(Vec::new()),
-                _ => {
-                    task::dry_run(&kafka, &self.definition, Some(Arc::clone(&self.schemas)), functions, rows)
-                        .await
-                }
-            }
-        };
-        let read = clock.timeout_at(deadline, Box::pin(read)).await.map_err(|_| LaunchError::ReadTimedOut)?;
-        let previews = read?.into_iter().map(preview).collect();
-        let tested = async {
-            if let Some(transform) = &self.transform {
-                transform.test().await?;
-            }
-            self.destination.test().await
-        };
-        let destination_error = match clock.timeout_at(deadline, tested).await {
-            Ok(result) => result.err().map(|failure| failure.to_string()),
-            Err(_) => Some(format!("the destination has not answered within {} s", TRIAL_TIME_MAX.as_secs())),
-        };
-        Ok(Trial { destination_error, previews })
+    pub(super) async fn try_out(self, rows: usize) -> Result<Trial, LaunchError> {
+        let Launch { access, task } = self;
+        access.check_permissions().await?;
+        if access.needs.pending == RESEND {
+            task::check_resend(&task.definition)?;
+        }
+        Ok(Box::pin(task.try_out(rows, access.needs.pending == RESET)).await?)
     }
-}
-
-fn preview((partition, offset, preview): (i32, i64, task::Preview)) -> Preview {
-    let outcome = match preview {
-        task::Preview::Row(json) => Outcome::Row(json),
-        task::Preview::Tombstone => Outcome::Tombstone,
-        task::Preview::Filtered => Outcome::Filtered,
-        task::Preview::DeadLetter(reason) => Outcome::DeadLetter(reason),
-    };
-    Preview { partition, offset, outcome }
 }
 
 fn context(
@@ -212,22 +175,30 @@ fn context(
     let (allowed, has_node_credentials) =
         (Arc::new(allowed), grant.is_some_and(|it| it.has_node_credentials));
     let (shared, list) = (Arc::clone(equipment), Arc::clone(&allowed));
+    let pools = Arc::<Pools>::default();
+    if let Some(grant) = grant {
+        grant.share_identity(equipment.aws.as_ref(), &pools);
+    }
+    let of_stores = Arc::clone(&pools);
     Context {
+        pools,
         host: equipment.host.clone(),
         name: name.to_owned(),
         allowed,
         tls: equipment.tls.clone(),
         open_bucket: Arc::new(move |url, credentials| {
-            (shared.open_store)(StoreRequest { url, credentials, allowed: &list, has_node_credentials })
+            (shared.open_store)(StoreRequest {
+                url,
+                credentials,
+                allowed: &list,
+                has_node_credentials,
+                pools: &of_stores,
+            })
         }),
     }
 }
 
 impl Access {
-    pub(super) fn kafka(&self) -> Connections {
-        task::connections(&self.owner)
-    }
-
     pub(super) async fn check_permissions(&self) -> Result<(), TaskError> {
         let missing = admin::deliveries::call(&self.owner, &Check(self.needs.clone())).await?;
         match missing.is_empty() {

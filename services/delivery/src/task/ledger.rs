@@ -1,27 +1,24 @@
-//! Stores the progress of a task as the offsets of a group, in transactions.
+//! The progress of a delivery, and its form as the offsets of a group.
 //!
-//! Partition `n` belongs to task `n % tasks`. The metadata of a task's first partition has the `Header`. That of each
-//! partition has its own end in the open plan, so that no metadata grows with the number of partitions.
+//! The partitions of a topic form lanes, each with batches of its own: partition `n` is in lane `n % lanes`. The metadata
+//! of a lane's first partition has the `Header`. That of each partition has its own end in the open plan, so that no
+//! metadata grows with the number of partitions.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use admin::deliveries::is_default;
 use aws_lc_rs::digest::SHA256;
-use client::consumer::Connections;
-use client::producer::{OffsetCommitter, Producer, ProducerOptions, TransactionOptions};
-use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use protocol::{ErrorCode, Str, Uuid};
+use client::consumer::{Connections, Positions};
+use protocol::{Str, Uuid};
 use serde::{Deserialize, Serialize};
-use wire::client::{ClusterError, CommittedOffset};
+use wire::client::CommittedOffset;
 
 use super::TaskError;
-use super::source::offsets_at;
+use super::arrangement::KnownTables;
 use super::staging::Staged;
 use crate::definition::Definition;
 
-/// The coordinator writes the offsets of a request as one record batch.
-const OFFSETS_PER_REQUEST_MAX: usize = 500;
+const REASON_BYTES_MAX: usize = 250;
 
 /// A topic that a delivery reads, and the group of its offsets.
 #[derive(Clone)]
@@ -30,11 +27,19 @@ pub(super) struct Input {
     pub(super) topic: String,
     pub(super) tasks: u32,
     pub(super) has_letters: bool,
+    /// A pattern has selected the topic.
+    pub(super) is_matched: bool,
 }
 
 impl Input {
-    pub(super) fn records(of: &Definition) -> Input {
-        Input { group: of.group(), topic: of.topic.clone(), tasks: of.tasks, has_letters: false }
+    pub(super) fn records(of: &Definition, topic: &str) -> Input {
+        Input {
+            group: of.group(),
+            topic: topic.to_owned(),
+            tasks: of.tasks,
+            has_letters: false,
+            is_matched: of.has_pattern(),
+        }
     }
 
     pub(super) fn letters(of: &Definition) -> Input {
@@ -43,7 +48,14 @@ impl Input {
             topic: of.dead_letter_topic.clone(),
             tasks: 1,
             has_letters: true,
+            is_matched: false,
         }
+    }
+
+    /// The task whose transactional id writes a lane. The topics of a pattern start at different tasks.
+    pub(super) fn task_of(&self, lane: u32, header: &Header) -> u32 {
+        let first = if self.is_matched { digest(self.topic.as_bytes()) >> 32 } else { 0 };
+        ((first + u64::from(lane)) % u64::from(header.tasks)) as u32
     }
 }
 
@@ -65,31 +77,74 @@ pub(super) struct Header {
     pub(super) staged: Option<Staged>,
     /// The earliest time of a further plan.
     pub(super) time_ms_min: i64,
+    /// Set if the topic had fewer partitions than the delivery has tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lanes: Option<u32>,
+    /// The lane has ended, because `version` has another number of tasks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_sealed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) mostly_rejected: Option<MostlyRejected>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) tables: KnownTables,
 }
 
 impl Header {
     /// With a new delivery id.
-    pub(super) async fn new(kafka: &Connections, input: &Input) -> Result<Header, TaskError> {
-        let ((topic_id, partitions), tasks) = (describe(kafka, &input.topic).await?, input.tasks);
-        if i64::from(tasks) > i64::from(partitions) {
-            return Err(TaskError::Stopped(format!(
-                "tasks is {tasks}, but the topic has {partitions} partitions"
-            )));
-        }
+    pub(super) fn new(kafka: &Connections, tasks: u32, topic_id: Uuid, partitions: i32) -> Header {
         let delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
-        Ok(Header { delivery_id, topic_id: topic_id.0, tasks, partitions, ..Header::default() })
+        let lanes = Some(partitions.unsigned_abs()).filter(|count| *count < tasks);
+        Header { delivery_id, topic_id: topic_id.0, tasks, partitions, lanes, ..Header::default() }
+    }
+
+    pub(super) fn lane_count(&self) -> u32 {
+        self.lanes.unwrap_or(self.tasks)
+    }
+
+    pub(super) fn has_lanes_of(&self, other: &Header) -> bool {
+        (self.topic_id, self.tasks, self.lanes) == (other.topic_id, other.tasks, other.lanes)
+    }
+
+    /// Those of a lane, if the topic has `count`.
+    pub(super) fn partitions_of(&self, lane: u32, count: i32) -> impl Iterator<Item = i32> + use<> {
+        (lane as i32..count).step_by(self.lane_count() as usize)
     }
 }
 
+/// A batch of which most records became dead letters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MostlyRejected {
+    pub(super) rejected: usize,
+    pub(super) records: usize,
+    /// That of the first one.
+    pub(super) reason: String,
+}
+
+/// The record at the offset of a partition was rejected, and the partition waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stop {
+    pub(super) since_ms: i64,
+    pub(super) reason: String,
+    /// A further rejection makes it a dead letter.
+    pub(super) is_skipped: bool,
+}
+
+/// Two such reasons fit the metadata of an offset beside the largest header.
+pub(super) fn short_reason(reason: &str) -> String {
+    reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " ")
+}
+
 #[derive(Default, Serialize, Deserialize)]
-struct Metadata {
+pub(super) struct Metadata {
     #[serde(skip_serializing_if = "Option::is_none")]
-    header: Option<Header>,
+    pub(super) header: Option<Header>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<i64>,
+    pub(super) end: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stop: Option<Stop>,
     /// `admin::groups::function_errors` reads it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    function_error: Option<String>,
+    pub(super) function_error: Option<String>,
 }
 
 /// With its escapes, it must fit the 4 KiB of an offset's metadata.
@@ -126,183 +181,153 @@ pub fn restored_metadata(saved: &str, delivery_id: Uuid, topic_ids: (Uuid, Uuid)
         number: 0,
         plan: None,
         staged: None,
+        is_sealed: false,
         ..saved
     });
     serde_json::to_string(&Metadata { header, ..Metadata::default() }).expect("it has no maps")
 }
 
+/// Of one lane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) header: Header,
-    /// The first undelivered offset of each partition of the task.
+    /// The first undelivered offset of each partition.
     pub(super) offsets: BTreeMap<i32, i64>,
     /// The ends of the open plan.
     pub(super) ends: BTreeMap<i32, i64>,
     /// Why a function does not finish the records of a partition.
     pub(super) errors: BTreeMap<i32, String>,
+    pub(super) stops: BTreeMap<i32, Stop>,
 }
 
 impl Progress {
+    /// Keeps only the partitions that advance.
+    pub(super) fn set_ends(&mut self, mut ends: BTreeMap<i32, i64>) {
+        ends.retain(|partition, end| *end > self.offsets[partition]);
+        self.ends = ends;
+    }
+
     pub(super) fn finish_plan(&mut self) {
+        self.stops.retain(|partition, _| !self.ends.contains_key(partition));
         self.offsets.append(&mut self.ends);
-        (self.header.number, self.header.plan) = (self.header.number + 1, None);
+        self.header.number += 1;
+        self.header.plan = None;
         self.header.staged = None;
         self.errors.clear();
+    }
+
+    /// Continues at the offsets before the plan, whether or not the destination has its batch.
+    pub(super) fn drop_plan(&mut self, kafka: &Connections) {
+        self.ends.clear();
+        self.finish_plan();
+        self.change_id(kafka);
     }
 
     /// Under the old id, a destination would take the next batch for one that it has.
     pub(super) fn change_id(&mut self, kafka: &Connections) {
         self.header.delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
-        (self.header.number, self.header.plan) = (0, None);
+        self.header.number = 0;
+        self.header.plan = None;
+    }
+
+    /// The rules on which destinations rely to recognize a batch.
+    pub(super) fn assert_follows(&self, former: &Progress) {
+        let header = &self.header;
+        assert!(header.has_lanes_of(&former.header) && header.version >= former.header.version);
+        assert!(header.time_ms_min >= former.header.time_ms_min, "the times of plans rise");
+        assert!(header.plan.is_some() || self.ends.is_empty(), "only a plan has ends");
+        assert!(header.plan.is_none() || !header.is_sealed, "a sealed lane has no plan");
+        assert!(self.ends.iter().all(|(partition, end)| *end > self.offsets[partition]), "a plan advances");
+        if header.delivery_id != former.header.delivery_id {
+            assert!(header.number == 0, "a new id counts its batches from 0");
+        } else if header.number != former.header.number {
+            assert!(
+                header.number == former.header.number + 1 && former.header.plan.is_some(),
+                "each batch has a plan"
+            );
+            for (partition, start) in &former.offsets {
+                let end = former.ends.get(partition).unwrap_or(start);
+                assert!((*start..=*end).contains(&self.offsets[partition]), "a batch ends within its plan");
+            }
+        } else if former.header.plan.is_some() {
+            let is_same = header.plan == former.header.plan
+                && self.ends == former.ends
+                && self.offsets == former.offsets;
+            assert!(is_same, "an open plan does not change");
+        }
+    }
+
+    /// The offsets that differ from those of `stored`, and always the one with the header.
+    pub(super) fn changes_from(&self, stored: &Progress, topic: &str) -> Positions {
+        let topic = Str::from(topic);
+        let mut changes = Positions::new();
+        for (at, (partition, offset)) in self.offsets.iter().enumerate() {
+            let metadata = Metadata {
+                header: (at == 0).then(|| self.header.clone()),
+                end: self.ends.get(partition).copied(),
+                stop: self.stops.get(partition).cloned(),
+                function_error: self.errors.get(partition).cloned(),
+            };
+            let is_stored = stored.offsets.get(partition) == Some(offset)
+                && stored.ends.get(partition) == metadata.end.as_ref()
+                && stored.stops.get(partition) == metadata.stop.as_ref()
+                && stored.errors.get(partition) == metadata.function_error.as_ref();
+            if at == 0 || !is_stored {
+                let metadata = serde_json::to_string(&metadata).expect("it has no maps").into();
+                changes.insert(
+                    (topic.clone(), *partition),
+                    CommittedOffset { offset: *offset, leader_epoch: -1, metadata },
+                );
+            }
+        }
+        changes
+    }
+
+    /// The offsets of one lane, if this has the partitions of all.
+    pub(super) fn positions_of(&self, lane: u32, topic: &str) -> Positions {
+        let mut own = Progress { header: self.header.clone(), ..Progress::default() };
+        for partition in self.header.partitions_of(lane, self.header.partitions) {
+            own.offsets.insert(partition, self.offsets.get(&partition).copied().unwrap_or(0));
+            own.stops.extend(self.stops.get(&partition).map(|stop| (partition, stop.clone())));
+        }
+        own.changes_from(&Progress::default(), topic)
     }
 }
 
-/// The id and the number of partitions.
-pub(crate) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
-    let response = kafka.cluster.refresh(Some(&[name.into()])).await?;
-    let topic = response.topics.first().ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
-    if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-        return Err(TaskError::Stopped(format!("the topic {name} does not exist")));
-    }
-    ClusterError::check(|| format!("topic {name}"), topic.error_code, None)?;
-    Ok((topic.topic_id, topic.partitions.len() as i32))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-pub(super) struct Ledger {
-    pub(super) producer: Producer,
-    group: Str,
-    topic: Str,
-    task: i32,
-    tasks: u32,
-}
+    const RELEASED: &str = r#"{"header":{"delivery_id":1,"topic_id":2,"tasks":1,"version":3,"partitions":1,"number":4,"plan":[5,6],"time_ms_min":7},"end":8}"#;
 
-impl Ledger {
-    /// Fences the former owner of the task.
-    pub(super) async fn open(kafka: &Connections, input: &Input, task: u32) -> Result<Ledger, TaskError> {
-        let transactional_id = format!("{}.{task}", input.group).into();
-        let transaction = Some(TransactionOptions { transactional_id, timeout: Duration::from_secs(120) });
-        let options = ProducerOptions { transaction, ..super::letters::producer_options() };
-        let producer = Producer::new(&kafka.host, &kafka.cluster, options).await?;
-        let (group, topic) = (input.group.as_str().into(), input.topic.as_str().into());
-        Ok(Ledger { producer, group, topic, task: task as i32, tasks: input.tasks })
+    fn planned() -> Progress {
+        let header = serde_json::from_str::<Metadata>(RELEASED).unwrap().header.unwrap();
+        Progress { header, offsets: [(0, 2)].into(), ends: [(0, 8)].into(), ..Progress::default() }
     }
 
-    /// Commits the offsets of an input with one task again, if it has any.
-    pub(super) async fn refresh(kafka: &Connections, input: &Input) -> Result<(), TaskError> {
-        if kafka.cluster.committed_offsets(&input.group.as_str().into()).await?.is_empty() {
-            return Ok(());
-        }
-        let mut ledger = Ledger::open(kafka, input, 0).await?;
-        match ledger.load(kafka).await? {
-            Some(progress) => ledger.commit(&Progress::default(), &progress).await,
-            None => Ok(()),
-        }
+    fn text(progress: &Progress) -> String {
+        progress.changes_from(&Progress::default(), "t").pop_first().unwrap().1.metadata.to_string()
     }
 
-    fn own(&self, partitions: i32) -> impl Iterator<Item = i32> + use<> {
-        (self.task..partitions).step_by(self.tasks as usize)
+    #[test]
+    fn a_plain_delivery_stores_the_metadata_of_release_0_2() {
+        assert_eq!(text(&planned()), RELEASED);
     }
 
-    /// Replaces the progress with the offsets at a time, `EARLIEST` or `LATEST`, unless they are `given`.
-    pub(super) async fn start(
-        &mut self,
-        kafka: &Connections,
-        header: Header,
-        from: i64,
-        given: &BTreeMap<i32, i64>,
-    ) -> Result<Progress, TaskError> {
-        let mut offsets = offsets_at(kafka, &self.topic, self.own(header.partitions), from).await?;
-        offsets.iter_mut().for_each(|(index, offset)| *offset = given.get(index).copied().unwrap_or(*offset));
-        let progress = Progress { header, offsets, ..Progress::default() };
-        self.commit(&Progress::default(), &progress).await?;
-        Ok(progress)
+    #[test]
+    fn the_largest_metadata_leaves_room_for_long_numbers_and_a_transform() {
+        let mut progress = planned();
+        let reason = short_reason(&"\"".repeat(5000));
+        progress.header.mostly_rejected =
+            Some(MostlyRejected { rejected: 2, records: 2, reason: reason.clone() });
+        progress.stops.insert(0, Stop { since_ms: 0, reason, is_skipped: false });
+        (0..1000).for_each(|number| _ = progress.header.tables.admit(&[number.to_string()], 400));
+        assert!(text(&progress).len() < 4096 - 500, "{}", text(&progress).len());
     }
 
-    async fn fetch(
-        &self,
-        kafka: &Connections,
-        (topic_id, partition_indexes): (Uuid, Vec<i32>),
-    ) -> Result<BTreeMap<i32, (i64, Metadata)>, TaskError> {
-        let name = self.topic.clone();
-        let topic = OffsetFetchRequestTopics { name, topic_id, partition_indexes, ..Default::default() };
-        let (group_id, topics) = (self.group.clone(), Some(vec![topic]));
-        let groups = vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }];
-        let request = OffsetFetchRequest { groups, require_stable: true, ..Default::default() };
-        let code_of = |response: &OffsetFetchResponse| response.groups.first().map_or(0, |it| it.error_code);
-        let response = kafka.cluster.call_coordinator(&self.group, &request, code_of).await?;
-        let what = || format!("group {}", self.group);
-        ClusterError::check(what, code_of(&response), None)?;
-        let mut found = BTreeMap::new();
-        for one in response.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions) {
-            ClusterError::check(what, one.error_code, None)?;
-            if one.committed_offset >= 0 {
-                let metadata =
-                    one.metadata.as_ref().and_then(|text| serde_json::from_str(text.as_str()).ok());
-                found.insert(one.partition_index, (one.committed_offset, metadata.unwrap_or_default()));
-            }
-        }
-        Ok(found)
-    }
-
-    /// None if offsets are missing, or belong to an earlier topic with this name.
-    pub(super) async fn load(&self, kafka: &Connections) -> Result<Option<Progress>, TaskError> {
-        let mut attempts = 0;
-        loop {
-            // The group's coordinator may still be applying the last transaction.
-            match self.load_once(kafka).await {
-                Err(TaskError::Unavailable(_)) if attempts < 5 => attempts += 1,
-                result => return result,
-            }
-            kafka.host.clock().sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    async fn load_once(&self, kafka: &Connections) -> Result<Option<Progress>, TaskError> {
-        let (topic_id, count) = describe(kafka, &self.topic).await?;
-        let found = self.fetch(kafka, (topic_id, self.own(count).collect())).await?;
-        let header = found.get(&self.task).and_then(|(_, metadata)| metadata.header.clone());
-        let Some(header) = header.filter(|header| header.topic_id == topic_id.0) else { return Ok(None) };
-        if header.tasks != self.tasks {
-            return Err(TaskError::Stopped(format!(
-                "tasks was {}; reset the delivery to change it",
-                header.tasks
-            )));
-        }
-        if header.partitions > count {
-            return Err(TaskError::Unavailable("the metadata of a broker lacks partitions".to_owned()));
-        }
-        let mut progress = Progress { header, ..Progress::default() };
-        for partition in self.own(progress.header.partitions) {
-            let Some((offset, metadata)) = found.get(&partition) else { return Ok(None) };
-            progress.offsets.insert(partition, *offset);
-            progress.ends.extend(metadata.end.map(|end| (partition, end)));
-            progress.errors.extend(metadata.function_error.clone().map(|error| (partition, error)));
-        }
-        Ok(Some(progress))
-    }
-
-    /// Commits the open transaction with the offsets that differ from `stored`.
-    pub(super) async fn commit(&mut self, stored: &Progress, next: &Progress) -> Result<(), TaskError> {
-        let mut changed = Vec::new();
-        for (&partition, &offset) in &next.offsets {
-            let header = (partition == self.task).then(|| next.header.clone());
-            let end = next.ends.get(&partition).copied();
-            let function_error = next.errors.get(&partition).cloned();
-            let before =
-                (stored.offsets.get(&partition), stored.ends.get(&partition), stored.errors.get(&partition));
-            if header.is_some() || before != (Some(&offset), end.as_ref(), function_error.as_ref()) {
-                let metadata = serde_json::to_string(&Metadata { header, end, function_error })
-                    .expect("it has no maps")
-                    .into();
-                let committed = CommittedOffset { offset, leader_epoch: -1, metadata };
-                changed.push(((self.topic.clone(), partition), committed));
-            }
-        }
-        let committer =
-            OffsetCommitter { group_id: self.group.clone(), member_id: Str::default(), generation: -1 };
-        for chunk in changed.chunks(OFFSETS_PER_REQUEST_MAX) {
-            self.producer.send_offsets(&committer, &chunk.iter().cloned().collect()).await?;
-        }
-        Ok(self.producer.commit().await?)
+    #[test]
+    #[should_panic(expected = "an open plan does not change")]
+    fn a_plan_cannot_get_other_ends_under_its_id() {
+        Progress { ends: [(0, 9)].into(), ..planned() }.assert_follows(&planned());
     }
 }

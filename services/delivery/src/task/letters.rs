@@ -1,5 +1,7 @@
 //! Writes rejected records to the dead-letter topic, and turns dead letters into records again.
 
+mod row_set;
+
 use admin::Client;
 use bytes::Bytes;
 use client::consumer::Connections;
@@ -7,9 +9,9 @@ use client::producer::{NewRecord, Producer, ProducerOptions};
 use protocol::batch::RecordHeader;
 use protocol::{Str, Uuid};
 
-use super::ledger::describe;
+pub(super) use self::row_set::RowSet;
 use super::source::{Source, size_bytes};
-use super::{TaskError, connections, topics};
+use super::{TaskError, connections, describe, topics};
 use crate::batch::{Origin, Record};
 use crate::definition::Definition;
 use crate::function::writer::Writer;
@@ -30,6 +32,9 @@ const HEADERS: [&str; 8] = [
     "weir.truncated",
 ];
 
+/// It precedes `HEADERS` if the destination has stored the other rows of the record.
+const ROWS_HEADER: &str = "weir.rows";
+
 pub(super) fn producer_options() -> ProducerOptions {
     ProducerOptions { batch_bytes: BATCH_BYTES, buffer_bytes_max: 1 << 20, ..Default::default() }
 }
@@ -37,13 +42,16 @@ pub(super) fn producer_options() -> ProducerOptions {
 pub(super) struct Letter<'a> {
     pub(super) record: &'a Record,
     pub(super) reason: &'a str,
-    pub(super) origin: Origin,
+    topic: &'a str,
+    origin: Origin,
+    /// The rejected rows. None stands for all.
+    pub(super) rows: Option<&'a RowSet>,
 }
 
 impl<'a> Letter<'a> {
-    pub(super) fn new(topic_id: Uuid, record: &'a Record, reason: &'a str) -> Letter<'a> {
+    pub(super) fn new(topic: &'a str, topic_id: Uuid, record: &'a Record, reason: &'a str) -> Letter<'a> {
         let own = Origin { topic_id, partition: record.partition, offset: record.offset };
-        Letter { record, reason, origin: record.origin.as_deref().copied().unwrap_or(own) }
+        Letter { record, reason, topic, rows: None, origin: record.origin.as_deref().copied().unwrap_or(own) }
     }
 }
 
@@ -58,7 +66,8 @@ pub(crate) async fn write(
     topics::create_if_missing(client, &of.dead_letter_topic, &topics::OF_DEAD_LETTERS).await?;
     let (kafka, mut bytes_max) = (connections(client), usize::MAX);
     let (topic_id, _) = describe(&kafka, &of.topic).await?;
-    let letters: Vec<_> = records.iter().map(|record| Letter::new(topic_id, record, reason)).collect();
+    let letters: Vec<_> =
+        records.iter().map(|record| Letter::new(&of.topic, topic_id, record, reason)).collect();
     // A letter that may be too large is sent alone, so that the next attempt repeats no other.
     for letters in letters.chunk_by(|a, b| size_bytes(a.record).max(size_bytes(b.record)) <= BATCH_BYTES) {
         while let Err(error) = write_once(&kafka, writer, of, letters, bytes_max).await {
@@ -99,12 +108,12 @@ pub(super) async fn send(
     }
     let (_, partitions) = describe(kafka, &of.dead_letter_topic).await?;
     let topic = Str::from(of.dead_letter_topic.as_str());
-    for Letter { record, reason, origin } in letters {
+    for Letter { record, reason, topic: source, origin, rows } in letters {
         let is_whole = size_bytes(record) <= bytes_max;
         let values = [
             of.name.clone(),
             reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
-            of.topic.clone(),
+            (*source).to_owned(),
             origin.topic_id.to_string(),
             origin.partition.to_string(),
             origin.offset.to_string(),
@@ -121,6 +130,7 @@ pub(super) async fn send(
                     || of.unpacks_aggregates && key == crate::batch::PART_HEADER && record.part().is_some()
             })
             .cloned()
+            .chain(rows.map(|rows| (ROWS_HEADER.to_owned(), Some(rows.to_string().into()))))
             .chain(own);
         let headers: Vec<_> = headers.map(|(key, value)| RecordHeader { key: key.into(), value }).collect();
         let letter = NewRecord {
@@ -148,8 +158,23 @@ pub(super) fn weight(letter: &Record) -> usize {
     if matches!(values_of(letter), Some([.., "true"])) { 1 << 30 } else { size_bytes(letter) }
 }
 
+/// The topic of a letter's record. None if the letter is not one of this delivery.
+pub(super) fn topic_of<'a>(of: &Definition, letter: &'a Record) -> Option<&'a str> {
+    let [name, _, topic, ..] = values_of(letter)?;
+    (name == of.name && metadata::topic_name::check(topic).is_ok() && of.selection.matches(topic))
+        .then_some(topic)
+}
+
+fn take_rows(letter: &mut Record) -> Option<RowSet> {
+    letter.headers.last().filter(|(key, _)| key == ROWS_HEADER)?;
+    let rows = RowSet::parse(letter.header(ROWS_HEADER)?)?;
+    letter.headers.pop();
+    Some(rows)
+}
+
 pub(super) enum Restored {
-    Record(Record),
+    /// With the rows that are missing, unless all are.
+    Record(Record, Option<RowSet>),
     /// The letter is truncated, and the topic no longer has its record.
     Deleted(Origin),
     /// Another delivery or producer has written it.
@@ -161,31 +186,32 @@ pub(super) async fn restore(
     of: &Definition,
     mut letter: Record,
 ) -> Result<Restored, TaskError> {
-    let parse = |[name, _, topic, topic_id, partition, offset, timestamp, truncated]: [&str; 8]| {
+    let Some(topic) = topic_of(of, &letter).map(str::to_owned) else { return Ok(Restored::Foreign) };
+    let parse = |[.., topic_id, partition, offset, timestamp, truncated]: [&str; 8]| {
         let origin = Origin {
             topic_id: topic_id.parse().ok()?,
             partition: partition.parse().ok().filter(|index| *index >= 0)?,
             offset: offset.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
         };
-        (name == of.name && topic == of.topic).then_some((
-            origin,
-            timestamp.parse().ok()?,
-            truncated == "true",
-        ))
+        Some((origin, timestamp.parse().ok()?, truncated == "true"))
     };
     let Some((origin, timestamp_ms, is_truncated)) = values_of(&letter).and_then(parse) else {
         return Ok(Restored::Foreign);
     };
     letter.origin = Some(Box::new(origin));
+    letter.headers.truncate(letter.headers.len() - HEADERS.len());
+    let rows = take_rows(&mut letter);
     if !is_truncated {
-        letter.headers.truncate(letter.headers.len() - HEADERS.len());
-        return Ok(Restored::Record(Record { timestamp_ms, ..letter }));
+        return Ok(Restored::Record(Record { timestamp_ms, ..letter }, rows));
     }
-    let (topic_id, partitions) = describe(kafka, &of.topic).await?;
+    if of.has_pattern() && !topics::select(kafka, &of.selection).await?.contains_key(&topic) {
+        return Ok(Restored::Deleted(origin));
+    }
+    let (topic_id, partitions) = describe(kafka, &topic).await?;
     if topic_id != origin.topic_id || origin.partition >= partitions {
         return Ok(Restored::Deleted(origin));
     }
-    let mut source = Source::new(kafka, &of.topic, topic_id, 0);
+    let mut source = Source::new(kafka, &topic, topic_id, 0);
     source.assign(origin.partition, origin.offset, Some(origin.offset + 1));
     let mut records = source.read_some(1, usize::MAX).await?.records;
     if letter.part().is_some() {
@@ -194,7 +220,7 @@ pub(super) async fn restore(
     }
     Ok(match records.pop() {
         Some(Record { timestamp_ms, key, value, headers, .. }) => {
-            Restored::Record(Record { timestamp_ms, key, value, headers, ..letter })
+            Restored::Record(Record { timestamp_ms, key, value, headers, ..letter }, rows)
         }
         None => Restored::Deleted(origin),
     })

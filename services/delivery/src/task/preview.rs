@@ -1,86 +1,309 @@
-//! The dry run: what the first records of a delivery would become.
+//! The trial before a change, and the dry run: takes the first records along the path of a batch, up to the write.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::consumer::Connections;
-use rows::RowError;
+use admin::deliveries::{ColumnForecast, Outcome, Preview, TRIAL_TIME_MAX, TableForecast, Trial};
+use protocol::Uuid;
+use rows::Value;
 use wire::client::{EARLIEST, LATEST};
 
-use super::source::{Collected, Source, offsets_at};
-use super::{TaskError, describe};
-use crate::batch::{Decoded, Decoder, Record};
-use crate::decoding::{Decoding, SchemaSource};
-use crate::definition::Definition;
+use super::arrangement::{Arrangement, KnownTables, Rules};
+use super::pending::Pending;
+use super::shared::Shared;
+use super::source::{Source, offsets_of_topics};
+use super::tables::{self, Part};
+use super::topics::{self, Selected};
+use super::{Task, TaskError, aggregates, reset};
+use crate::batch::{Batch, Decoded, Plan, Record};
+use crate::changes::{Change, Mode};
+use crate::destination::{Destination, Failure, Forecast, ForecastColumn};
 use crate::function::Function;
-use crate::function::transform::{Transform, Verdict};
+use crate::function::transform::Verdict;
 
-const DRY_RUN_BYTES_MAX: usize = 1 << 20;
+/// For the records of all topics, and again for their rows.
+const BYTES_MAX: usize = 1 << 20;
+const TOPICS_MAX: usize = 10;
+const NOTES_MAX: usize = 50;
+/// Enough to find a table for the test, if only records can name one.
+const RECORDS_FOR_TEST: usize = 3;
 
-/// What a record becomes before the destination encodes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Preview {
-    /// As JSON.
-    Row(String),
-    Tombstone,
-    Filtered,
-    DeadLetter(String),
+/// The first records of a topic.
+struct Sample {
+    topic: String,
+    topic_id: Uuid,
+    starts: BTreeMap<i32, i64>,
+    pending: Pending,
 }
 
-/// Decodes up to `count` records or 1 MiB, with their partition and offset. It calls the transform, and changes
-/// nothing else. For `from=latest` it reads the earliest records, because there are no later ones yet.
-pub async fn dry_run(
-    kafka: &Connections,
-    definition: &Definition,
-    schemas: Option<Arc<dyn SchemaSource>>,
-    (function, transform): (Option<&Function>, Option<&Transform>),
-    count: usize,
-) -> Result<Vec<(i32, i64, Preview)>, TaskError> {
-    let Definition { topic, from, framing, expression, .. } = definition;
-    let (topic_id, partitions) = describe(kafka, topic).await?;
-    let from = if *from == LATEST { EARLIEST } else { *from };
-    let starts = offsets_at(kafka, topic, 0..partitions, from).await?;
-    let mut source = Source::new(kafka, topic, topic_id, DRY_RUN_BYTES_MAX);
-    source.assign_to_end(&starts).await?;
-    let Collected { mut records, .. } = source.read_some(count, DRY_RUN_BYTES_MAX).await?;
-    if definition.unpacks_aggregates {
-        records = super::aggregates::unpack(records);
-    }
-    records.truncate(count);
-    let mut verdicts = Vec::new();
-    while let Some(transform) = transform.filter(|_| verdicts.len() < records.len()) {
-        verdicts.extend(transform.apply_to_first(kafka, &records[verdicts.len()..]).await?);
-    }
-    verdicts.resize(records.len(), Verdict::Unchanged);
-    let (mut decoding, mut previews) =
-        (Decoding::new(topic, *framing, expression.clone(), schemas), Vec::new());
-    for (original, verdict) in records.iter().zip(verdicts) {
-        if let Some(function) = function {
-            function.load_shards(original).await?;
+/// By partition, offset and part.
+type Outcomes = BTreeMap<(i32, i64, Option<u32>), Outcome>;
+
+struct DryRun {
+    task: Arc<Shared>,
+    /// With routes, it is that of the latest table.
+    destination: Box<dyn Destination>,
+    trial: Trial,
+}
+
+impl Task {
+    /// Tests the destination, and shows what up to `count` records would become. It calls the transform, and changes
+    /// nothing else. A delivery that `is_reset` starts at `from`, and any other at its offsets.
+    pub async fn try_out(self, count: usize, is_reset: bool) -> Result<Trial, TaskError> {
+        let clock = self.kafka.host.clock().clone();
+        let deadline = clock.now() + TRIAL_TIME_MAX;
+        let (task, destination) = Shared::new(self);
+        let needs_records = count == 0 && task.splits_batches() && task.transform.is_none();
+        let mut run = DryRun { task, destination, trial: Trial::default() };
+        let read = Box::pin(run.read(if needs_records { RECORDS_FOR_TEST } else { count }, is_reset));
+        let late = |_| TaskError::Unavailable("the topic cannot be read in time".to_owned());
+        let samples = clock.timeout_at(deadline, read).await.map_err(late)??;
+        match clock.timeout_at(deadline, Box::pin(run.try_all(samples, count))).await {
+            Ok(result) => result?,
+            Err(_) => {
+                let seconds = TRIAL_TIME_MAX.as_secs();
+                run.trial.destination_error =
+                    Some(format!("the destination has not answered within {seconds} s"));
+            }
         }
-        let preview = match (function, verdict.apply(original)) {
-            (Some(function), _) => as_event(function, original),
-            (_, Ok(Some(record))) => as_row(&decoding.decoder(std::slice::from_ref(&record)).await?, &record),
-            (_, Ok(None)) => Preview::Filtered,
-            (_, Err(reason)) => Preview::DeadLetter(reason.0),
+        Ok(run.trial)
+    }
+}
+
+impl DryRun {
+    fn note(&mut self, text: String) {
+        if self.trial.notes.len() < NOTES_MAX && !self.trial.notes.contains(&text) {
+            self.trial.notes.push(text);
+        }
+    }
+
+    async fn select(&mut self) -> Result<BTreeMap<String, Selected>, TaskError> {
+        let mut selected = topics::select(&self.task.kafka, &self.task.definition.selection).await?;
+        for (name, _) in selected.extract_if(.., |_, topic| !topic.is_readable) {
+            self.note(topics::unreadable(&name).to_string());
+        }
+        reset::check_topics(&self.task.definition, &selected)?;
+        if self.task.definition.has_pattern() {
+            self.note(format!(
+                "topics that match topic.pattern and that the owner may read: {}",
+                selected.len()
+            ));
+            if let Some(first) = selected.keys().find_map(|topic| tables::open(&self.task, topic, &[]).ok()) {
+                self.destination = first;
+            }
+        }
+        Ok(selected)
+    }
+
+    /// If no record follows the start, it reads the earliest ones as examples.
+    async fn read(&mut self, count: usize, is_reset: bool) -> Result<Vec<Sample>, TaskError> {
+        let selected = self.select().await?;
+        if count == 0 && !is_reset {
+            return Ok(Vec::new());
+        }
+        let Shared { kafka, definition, .. } = &*self.task;
+        let earliest = offsets_of_topics(kafka, &selected, EARLIEST).await?;
+        let ends = offsets_of_topics(kafka, &selected, LATEST).await?;
+        let mut starts = earliest.clone();
+        if is_reset {
+            starts = reset::starts(kafka, definition, &selected).await?;
+            self.trial.skipped_records =
+                starts.iter().map(|(topic, own)| distance(&earliest[topic], own)).sum();
+        } else {
+            reset::adopt_offsets(kafka, &definition.group(), &mut starts).await?;
+        }
+        if starts.iter().all(|(topic, own)| distance(own, &ends[topic]) == 0) {
+            starts = earliest;
+        }
+        starts.retain(|topic, own| distance(own, &ends[topic]) > 0);
+        let topics = starts.len().min(TOPICS_MAX).min(count);
+        let mut samples = Vec::new();
+        for (topic, starts) in starts.into_iter().take(topics) {
+            let topic_id = selected[&topic].id;
+            let mut source = Source::new(kafka, &topic, topic_id, BYTES_MAX);
+            source.assign_to_end(&starts).await?;
+            let mut read = source.read_some(count / topics, BYTES_MAX / topics).await?;
+            if definition.unpacks_aggregates {
+                read.records = aggregates::unpack(read.records);
+            }
+            read.records.truncate(count / topics);
+            samples.push(Sample { topic, topic_id, starts, pending: Pending::new(read.records, read.ends) });
+        }
+        Ok(samples)
+    }
+
+    async fn try_all(&mut self, samples: Vec<Sample>, count: usize) -> Result<(), TaskError> {
+        let shown_max = count / samples.len().max(1);
+        for mut sample in samples {
+            let outcomes = match self.destination.function() {
+                Some(function) => as_events(&function, &sample.pending.records).await?,
+                None => Box::pin(self.try_sample(&mut sample)).await?,
+            };
+            let topic = if self.task.definition.has_pattern() { sample.topic } else { String::new() };
+            let mut shown = [0; 2];
+            for ((partition, offset, _), outcome) in outcomes {
+                // The rows of one record must not hide the rejections of later ones.
+                let of_kind = &mut shown[usize::from(matches!(outcome, Outcome::DeadLetter(_)))];
+                *of_kind += 1;
+                self.trial.previews.extend((*of_kind <= shown_max).then(|| Preview {
+                    topic: topic.clone(),
+                    partition,
+                    offset,
+                    outcome,
+                }));
+            }
+        }
+        if let Err(failure) = self.test().await {
+            self.trial.destination_error = Some(failure.to_string());
+        }
+        Ok(())
+    }
+
+    async fn test(&mut self) -> Result<(), Failure> {
+        if let Some(transform) = &self.task.transform {
+            transform.test().await?;
+        }
+        self.destination.test().await
+    }
+
+    async fn try_sample(&mut self, sample: &mut Sample) -> Result<Outcomes, TaskError> {
+        let task = Arc::clone(&self.task);
+        let plan = plan_of(&task, sample);
+        let Sample { topic, starts, pending, .. } = sample;
+        let place = |it: &Record| (it.partition, it.offset, it.part());
+        let mut outcomes: Outcomes =
+            pending.records.iter().map(|it| (place(it), Outcome::Filtered)).collect();
+        transform(&task, pending).await?;
+        let decoder = task.decoding(topic).decoder(&pending.records).await?;
+        if let Some(changes) = &task.changes {
+            pending.merge(changes, &decoder).await;
+        }
+        let rules = Rules {
+            task: &task,
+            topic,
+            decoder: &decoder,
+            known_tables: &KnownTables::default(),
+            may_expand: true,
+            stops_at_rejection: false,
+            row_bytes_max: Some(BYTES_MAX),
         };
-        previews.push((original.partition, original.offset, preview));
+        let mut arrangement = Arrangement::new(pending, &rules).await;
+        pending.records.drain(arrangement.count..).for_each(|record| drop(outcomes.remove(&place(&record))));
+        let mut parts = arrangement.parts(pending, |_, records| Batch {
+            plan: plan.clone(),
+            starts: starts.clone(),
+            records,
+            decoder: Box::new(decoder.clone()),
+            stops_at_rejection: false,
+            is_sparse: task.splits_batches(),
+        });
+        for part in &mut parts {
+            self.try_part(part).await;
+            for row in &part.batch.records {
+                outcomes.remove(&(row.partition, row.offset, None));
+                outcomes.insert(place(row), self.outcome(&part.batch, row));
+            }
+            for rejection in part.rejections.iter().flatten() {
+                outcomes.remove(&place(&part.batch.records[rejection.index]));
+            }
+        }
+        for (index, rejected) in arrangement.finish(pending, parts) {
+            outcomes.insert(place(&pending.records[index]), Outcome::DeadLetter(rejected.reason));
+            if task.definition.policy.waits() {
+                self.note("a partition waits at its first rejected record; see on.reject".to_owned());
+            }
+        }
+        Ok(outcomes)
     }
-    Ok(previews)
+
+    async fn try_part(&mut self, part: &mut Part) {
+        let forecast = self.forecast(part).await.unwrap_or_else(|failure| {
+            self.trial.destination_error.get_or_insert(failure.to_string());
+            Forecast::default()
+        });
+        part.rejections = Some(forecast.rejections);
+        forecast.notes.into_iter().for_each(|text| self.note(text));
+        if !forecast.columns.is_empty() {
+            let Shared { routes, definition, .. } = &*self.task;
+            let name = routes.as_ref().and_then(|it| it.label(&part.batch.plan.topic, &part.fields));
+            let name = name
+                .unwrap_or_else(|| definition.options.value("table").unwrap_or(&definition.to).to_owned());
+            let column =
+                |ForecastColumn { name, kind, is_changed }| ColumnForecast { name, kind, is_changed };
+            self.trial
+                .tables
+                .push(TableForecast { name, columns: forecast.columns.into_iter().map(column).collect() });
+        }
+    }
+
+    async fn forecast(&mut self, part: &Part) -> Result<Forecast, Failure> {
+        if self.task.routes.is_some() {
+            self.destination = tables::open(&self.task, &part.batch.plan.topic, &part.fields)?;
+        }
+        self.destination.preview(&part.batch).await
+    }
+
+    /// For a row that the destination has not rejected.
+    fn outcome(&self, batch: &Batch, record: &Record) -> Outcome {
+        let debezium = self.task.changes.as_ref().filter(|changes| changes.mode() == Mode::Debezium);
+        match (debezium.and_then(|it| it.change(&*batch.decoder, record).ok()), batch.decoder.value(record)) {
+            (Some(Change::Upsert { row, .. }), _) | (None, Ok(Decoded::Row { row, .. })) => {
+                Outcome::Row(Value::Struct(row).to_json())
+            }
+            (Some(Change::Skip), _) | (None, Ok(Decoded::Filtered)) => Outcome::Filtered,
+            (Some(_), _) | (None, Ok(Decoded::Tombstone)) => Outcome::Tombstone,
+            (None, Err(why)) if self.trial.destination_error.is_some() => Outcome::DeadLetter(why.0),
+            // The destination takes the bytes as they are.
+            (None, Err(_)) => Outcome::Row(
+                Value::String(String::from_utf8_lossy(record.value.as_deref().unwrap_or_default())).to_json(),
+            ),
+        }
+    }
 }
 
-fn as_event(function: &Function, record: &Record) -> Preview {
-    match function.check_size(record) {
-        _ if !function.is_wanted(record) => Preview::Filtered,
-        Ok(()) => Preview::Row(function.event(std::slice::from_ref(record))),
-        Err(reason) => Preview::DeadLetter(reason.0),
+/// The number of offsets between two positions in a topic.
+fn distance(starts: &BTreeMap<i32, i64>, ends: &BTreeMap<i32, i64>) -> u64 {
+    starts.iter().map(|(partition, start)| (ends[partition] - start).max(0).unsigned_abs()).sum()
+}
+
+fn plan_of(task: &Shared, sample: &Sample) -> Plan {
+    Plan {
+        delivery_id: Uuid::from_random(|| task.kafka.host.entropy().u128()),
+        topic: sample.topic.clone(),
+        topic_id: sample.topic_id,
+        task: 0,
+        number: 0,
+        offsets: sample
+            .pending
+            .ends
+            .iter()
+            .map(|(index, end)| (*index, sample.starts[index]..*end))
+            .collect(),
+        time_ms: task.kafka.host.clock().wall_ms(),
     }
 }
 
-fn as_row(decoder: &impl Decoder, record: &Record) -> Preview {
-    match decoder.value(record) {
-        Ok(Decoded::Row { row, .. }) => Preview::Row(rows::Value::Struct(row).to_json()),
-        Ok(Decoded::Tombstone) => Preview::Tombstone,
-        Ok(Decoded::Filtered) => Preview::Filtered,
-        Err(RowError(reason)) => Preview::DeadLetter(reason),
+async fn transform(task: &Shared, pending: &mut Pending) -> Result<(), Failure> {
+    let Some(transform) = &task.transform else { return Ok(()) };
+    let mut verdicts = Vec::new();
+    while verdicts.len() < pending.records.len() {
+        verdicts.extend(transform.apply_to_first(&task.kafka, &pending.records[verdicts.len()..]).await?);
     }
+    let mut verdicts = verdicts.into_iter();
+    pending.apply_verdicts(|_| verdicts.next().unwrap_or(Verdict::Unchanged));
+    Ok(())
+}
+
+async fn as_events(function: &Function, records: &[Record]) -> Result<Outcomes, TaskError> {
+    let mut outcomes = Outcomes::new();
+    for record in records {
+        function.load_shards(record).await?;
+        let outcome = match function.check_size(record) {
+            _ if !function.is_wanted(record) => Outcome::Filtered,
+            Ok(()) => Outcome::Row(function.event(std::slice::from_ref(record))),
+            Err(reason) => Outcome::DeadLetter(reason.0),
+        };
+        outcomes.insert((record.partition, record.offset, None), outcome);
+    }
+    Ok(outcomes)
 }

@@ -11,6 +11,8 @@ use protocol::{Str, Uuid};
 use wire::client::LATEST;
 
 use super::TaskError;
+use super::feed::{Feed, Tap};
+use super::topics::Selected;
 use crate::batch::Record;
 use crate::definition::Definition;
 
@@ -33,6 +35,23 @@ pub(super) async fn offsets_at(
     let partitions = partitions.map(|index| (Str::from(topic), index)).collect();
     let offsets = start_offsets(&kafka.cluster, partitions, time, true).await;
     offsets.into_iter().map(|((_, index), offset)| Ok((index, offset?))).collect()
+}
+
+/// The same for all partitions of several topics.
+pub(super) async fn offsets_of_topics(
+    kafka: &Connections,
+    topics: &BTreeMap<String, Selected>,
+    time: i64,
+) -> Result<BTreeMap<String, BTreeMap<i32, i64>>, TaskError> {
+    let mut partitions = Vec::new();
+    for (name, topic) in topics {
+        partitions.extend((0..topic.partitions).map(|index| (Str::from(name.as_str()), index)));
+    }
+    let mut offsets: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+    for ((topic, index), offset) in start_offsets(&kafka.cluster, partitions, time, true).await {
+        offsets.entry(topic.to_string()).or_default().insert(index, offset?);
+    }
+    Ok(offsets)
 }
 
 /// The memory of a record.
@@ -78,7 +97,7 @@ impl Arena {
 
 pub(super) struct Source {
     kafka: Connections,
-    pub(super) consumer: Consumer,
+    feed: Feed,
     topic: (Str, Uuid),
     positions: BTreeMap<i32, i64>,
     /// Where to stop, for example at the ends of a plan that is being repeated.
@@ -99,7 +118,7 @@ pub(super) struct Source {
     pub(super) weigh: fn(&Record) -> usize,
 }
 
-fn options(batch_bytes: usize) -> ConsumerOptions {
+pub(super) fn options(batch_bytes: usize) -> ConsumerOptions {
     let buffer_bytes_max = (batch_bytes / 2).clamp(1 << 20, 16 << 20);
     ConsumerOptions { read_committed: true, buffer_bytes_max, ..Default::default() }
 }
@@ -107,7 +126,13 @@ fn options(batch_bytes: usize) -> ConsumerOptions {
 impl Source {
     pub(super) fn new(kafka: &Connections, topic: &str, topic_id: Uuid, batch_bytes: usize) -> Source {
         // A task has twice the memory of its batch, and encoding needs most of the second half.
-        Source::with(Consumer::new(kafka.clone(), options(batch_bytes / 4)), kafka, topic, topic_id)
+        let consumer = Consumer::new(kafka.clone(), options(batch_bytes / 4));
+        Source::with(Feed::Own(Box::new(consumer)), kafka, topic, topic_id)
+    }
+
+    /// For a topic that shares its consumer with others.
+    pub(super) fn of_tap(tap: Tap, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
+        Source::with(Feed::Shared(tap), kafka, topic, topic_id)
     }
 
     /// For a function. Each partition may keep a fetch, so their size depends on the number of partitions.
@@ -132,13 +157,16 @@ impl Source {
             }
             None => Consumer::new(kafka.clone(), options),
         };
-        Source { held_bytes_max: of.batch_bytes / 2, ..Source::with(consumer, kafka, &of.topic, topic_id) }
+        Source {
+            held_bytes_max: of.batch_bytes / 2,
+            ..Source::with(Feed::Own(Box::new(consumer)), kafka, &of.topic, topic_id)
+        }
     }
 
-    fn with(consumer: Consumer, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
+    fn with(feed: Feed, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
         Source {
             kafka: kafka.clone(),
-            consumer,
+            feed,
             topic: (topic.into(), topic_id),
             positions: BTreeMap::new(),
             limits: BTreeMap::new(),
@@ -154,9 +182,49 @@ impl Source {
     }
 
     pub(super) fn assign(&mut self, partition: i32, offset: i64, limit: Option<i64>) {
-        self.consumer.assign((self.topic.0.clone(), partition), Some(offset));
+        self.feed.assign((self.topic.0.clone(), partition), offset);
         self.positions.insert(partition, offset);
         self.limits.extend(limit.map(|limit| (partition, limit)));
+    }
+
+    pub(super) fn unassign(&mut self, partition: i32) {
+        let named = (self.topic.0.clone(), partition);
+        self.feed.unassign(&named);
+        self.ready.retain(|event| event.partition() != Some(&named));
+        self.positions.remove(&partition);
+        self.failing.remove(&partition);
+        self.blocked.remove(&partition);
+    }
+
+    pub(super) fn is_assigned(&self, partition: i32) -> bool {
+        self.positions.contains_key(&partition)
+    }
+
+    /// The consumer of a source from `of_tracks`.
+    pub(super) fn consumer(&mut self) -> &mut Consumer {
+        match &mut self.feed {
+            Feed::Own(consumer) => consumer,
+            Feed::Shared(_) => unreachable!("a function has its own consumer"),
+        }
+    }
+
+    /// Leaves the group.
+    pub(super) async fn close(self) {
+        if let Feed::Own(consumer) = self.feed {
+            consumer.close().await;
+        }
+    }
+
+    /// Call it before other work. A topic with a shared consumer then keeps no fetched records, and delays no other.
+    pub(super) fn rest(&mut self) {
+        if let Feed::Shared(tap) = &self.feed {
+            tap.rest(std::mem::take(&mut self.ready));
+        }
+    }
+
+    /// For an event that the caller cannot apply yet.
+    pub(super) fn put_back(&mut self, event: Event) {
+        self.ready.push_front(event);
     }
 
     pub(super) fn topic_id(&self) -> Uuid {
@@ -166,8 +234,8 @@ impl Source {
     /// Also continues after an error.
     pub(super) fn seek(&mut self, partition: i32, offset: i64) {
         let named = (self.topic.0.clone(), partition);
-        self.consumer.seek(&named, offset);
-        self.consumer.resume(&named);
+        self.consumer().seek(&named, offset);
+        self.consumer().resume(&named);
         self.positions.insert(partition, offset);
         self.ready.retain(|event| event.partition() != Some(&named));
         self.held.entry(partition).and_modify(VecDeque::clear);
@@ -176,7 +244,8 @@ impl Source {
     /// A held partition has no events. It keeps what is already fetched, if there is room.
     pub(super) fn set_held(&mut self, partition: i32, is_held: bool) {
         if is_held != self.held.contains_key(&partition) {
-            self.consumer.set_held(&(self.topic.0.clone(), partition), is_held);
+            let named = (self.topic.0.clone(), partition);
+            self.consumer().set_held(&named, is_held);
             match self.held.remove(&partition) {
                 Some(events) => {
                     self.is_crowded &= events.is_empty();
@@ -262,7 +331,7 @@ impl Source {
     }
 
     /// Handles at most one event. Returns false if there was none until the deadline.
-    pub(super) async fn read(
+    async fn read(
         &mut self,
         into: &mut Collected,
         bytes_max: usize,
@@ -283,7 +352,7 @@ impl Source {
         if self.is_crowded && clock.now() < self.polled_at + CROWDED_DELAY_MAX {
             clock.sleep(CROWDED_WAIT).await;
         }
-        while let Ok(event) = clock.timeout_at(until, self.consumer.poll()).await {
+        while let Ok(event) = clock.timeout_at(until, self.feed.poll(&self.positions)).await {
             self.polled_at = clock.now();
             let event = event?;
             let Some(index) = event.partition().map(|it| it.1).filter(|it| self.held.contains_key(it)) else {
@@ -340,7 +409,7 @@ impl Source {
             }
             Event::Failed { partition, error } if error.is_retriable() => {
                 self.failing.insert(partition.1, error.into());
-                self.consumer.resume(&partition);
+                self.feed.resume(&partition);
             }
             Event::Failed { error, .. } => return Err(error.into()),
             Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => {}
@@ -385,7 +454,7 @@ impl Source {
         }
         if offset >= limit {
             self.positions.remove(&partition);
-            self.consumer.unassign(&(self.topic.0.clone(), partition));
+            self.feed.unassign(&(self.topic.0.clone(), partition));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the results of a transform in a compacted topic, so that a repeated batch does not call the function again.
 //!
-//! The verdicts of a batch are one run of bytes, in pieces with the keys `GROUP/TASK/NUMBER`. The next batch of the task
-//! replaces them, so they neither expire nor accumulate.
+//! The verdicts of a batch are one run of bytes, in pieces with the keys `GROUP/LANE/NUMBER`, or with a pattern
+//! `GROUP/LANE/TOPIC/NUMBER`. The next batch of the lane replaces them, so they neither expire nor accumulate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,9 +12,9 @@ use client::producer::{NewRecord, Producer};
 use protocol::Str;
 use serde::{Deserialize, Serialize};
 
-use super::TaskError;
-use super::ledger::{describe, digest};
+use super::ledger::digest;
 use super::source::Source;
+use super::{TaskError, describe};
 use crate::batch::Record;
 use crate::function::transform::Verdict;
 

@@ -1,6 +1,14 @@
-//! Creates the topics that a delivery writes for itself.
+//! Finds the topics that a delivery reads, and creates those that it writes for itself.
+
+use std::collections::BTreeMap;
 
 use admin::{AdminError, Client, ErrorKind};
+use client::consumer::Connections;
+use metadata::deliveries::Selection;
+use protocol::messages::MetadataRequest;
+use protocol::{ErrorCode, Uuid};
+use wire::Operation;
+use wire::client::ClusterError;
 
 use super::TaskError;
 
@@ -12,6 +20,66 @@ pub(crate) const OF_TRANSFORM: [(&str, &str); 4] = [
     ("segment.ms", "3600000"),
     ("max.message.bytes", "1048588"),
 ];
+
+/// The id and the number of partitions.
+pub(crate) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
+    let response = kafka.cluster.refresh(Some(&[name.into()])).await?;
+    let topic = response.topics.first().ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
+    if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Err(TaskError::Stopped(format!("the topic {name} does not exist")));
+    }
+    ClusterError::check(|| format!("topic {name}"), topic.error_code, None)?;
+    Ok((topic.topic_id, topic.partitions.len() as i32))
+}
+
+/// How many topics a pattern may select.
+pub(super) const SELECTED_MAX: usize = 2000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Selected {
+    pub(super) id: Uuid,
+    pub(super) partitions: i32,
+    /// Only a pattern checks it.
+    pub(super) is_readable: bool,
+}
+
+/// A pattern finds only the topics that the owner may describe.
+pub(super) async fn select(
+    kafka: &Connections,
+    selection: &Selection,
+) -> Result<BTreeMap<String, Selected>, TaskError> {
+    if let Some(name) = selection.topic() {
+        let (id, partitions) = describe(kafka, name).await?;
+        return Ok([(name.to_owned(), Selected { id, partitions, is_readable: true })].into());
+    }
+    let request = MetadataRequest {
+        topics: None,
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let response = kafka.cluster.call_any(&request, true).await?;
+    ClusterError::check(|| "the cluster".to_owned(), response.error_code, None)?;
+    let mut selected = BTreeMap::new();
+    for topic in response.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+        if let Some(name) = topic.name.as_ref().filter(|name| selection.matches(name)) {
+            let is_readable = topic.topic_authorized_operations & (1 << Operation::Read.code()) != 0;
+            let partitions = topic.partitions.len() as i32;
+            selected.insert(name.to_string(), Selected { id: topic.topic_id, partitions, is_readable });
+        }
+    }
+    Ok(selected)
+}
+
+pub(super) fn unreadable(name: &str) -> TaskError {
+    TaskError::Stopped(format!("the owner lacks Read on the topic {name}; grant it, or change topic.pattern"))
+}
+
+pub(super) fn too_many() -> TaskError {
+    TaskError::Stopped(format!(
+        "topic.pattern matches more than {SELECTED_MAX} topics; divide them among deliveries"
+    ))
+}
 
 pub(crate) async fn create_if_missing(
     client: &Client,

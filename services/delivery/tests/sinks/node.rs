@@ -12,8 +12,9 @@ use client::consumer::{Connections, Consumer, ConsumerOptions, Event};
 use client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
 use delivery::batch::{Batch, Plan};
 use delivery::definition::Definition;
-use delivery::destination::{Context, Destination, Failure, Rejection};
-use delivery::task::{self, Broken, Status, Task};
+use delivery::destination::{Context, Destination, Failure, Forecast, Rejection};
+use delivery::destinations::Routes;
+use delivery::task::{self, Status, Task};
 use futures_util::future::BoxFuture;
 use protocol::batch::Record;
 use tokio::sync::watch;
@@ -90,6 +91,14 @@ impl Destination for Watched {
         self.inner.test()
     }
 
+    fn routes(&self) -> Option<Arc<Routes>> {
+        self.inner.routes()
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        self.inner.preview(batch)
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
             let rejections = self.inner.write(batch).await?;
@@ -131,11 +140,14 @@ impl Drop for Running {
     }
 }
 
+/// An empty value removes a setting.
 pub(crate) fn definition(settings: &[(&str, &str)]) -> Definition {
     let all =
         [("topic", "t"), ("to", "s3://lake"), ("from", "earliest"), ("interval", "1s"), ("prefix", "p/")];
     let all = all.iter().chain(settings).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Definition::parse("d", &all.collect::<BTreeMap<_, _>>()).unwrap()
+    let mut all: BTreeMap<_, _> = all.collect();
+    all.retain(|_, value| !value.is_empty());
+    Definition::parse("d", &all).unwrap()
 }
 
 impl Node {
@@ -198,21 +210,7 @@ impl Node {
         let (definition, (hold, is_held)) = (definition(settings), watch::channel(true));
         let inner = delivery::destinations::open(&definition, &self.context).unwrap();
         let destination = Box::new(Watched { inner, plans: Arc::clone(&self.plans), is_held });
-        let (kafka, status, broken) = (self.kafka(), watch::Sender::default(), Broken::default());
-        (
-            Task {
-                kafka,
-                definition,
-                version: 0,
-                index: 0,
-                destination,
-                transform: None,
-                schemas: None,
-                status,
-                broken,
-            },
-            hold,
-        )
+        (Task::new(self.kafka(), definition, destination), hold)
     }
 
     pub(crate) fn task(&self, settings: &[(&str, &str)]) -> Task {
@@ -232,6 +230,22 @@ impl Node {
         Producer::new(&kafka.host, &kafka.cluster, ProducerOptions { transaction, ..Default::default() })
             .await
             .unwrap();
+    }
+
+    /// Writes to partition 0, without a transaction.
+    pub(crate) async fn append<V: AsRef<[u8]>>(&self, topic: &str, values: &[V]) {
+        let kafka = self.kafka();
+        let producer = Producer::new(&kafka.host, &kafka.cluster, ProducerOptions::default()).await.unwrap();
+        for value in values {
+            let record = NewRecord {
+                timestamp_ms: crate::support::TIME_MS,
+                key: None,
+                value: Some(value.as_ref()),
+                headers: &[],
+            };
+            producer.send(&topic.into(), 0, record).await.unwrap();
+        }
+        producer.flush().await.unwrap();
     }
 
     /// Leaves the transaction open.

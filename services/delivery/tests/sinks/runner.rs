@@ -1,7 +1,12 @@
 //! Tasks with fixed partitions, against a real node.
 
+mod handover;
+mod rejections;
+mod routes;
+
+use admin::deliveries::{Gap, Outcome};
 use bucket::sim::Outage;
-use delivery::task::{self, Preview, Step, TaskError};
+use delivery::task::{self, Step, TaskError};
 use protocol::batch::Record;
 
 use crate::node::{LETTERS, Node, Running, definition, until};
@@ -162,7 +167,8 @@ async fn a_paused_delivery_reports_its_backlog_and_then_the_deleted_records() {
     drop(paused);
     admin::topics::delete_records(&node.admin, &"t".into(), &[(0, 2)].into()).await.unwrap();
     let status = Running::start(node.task(&[])).until(|status| status.records == 3).await;
-    assert_eq!((status.gaps, node.lines()), (vec![(0, 0..2)], lines(2..5)));
+    let gap = Gap { topic: String::new(), partition: 0, start_offset: 0, end_offset: 2 };
+    assert_eq!((status.gaps, node.lines()), (vec![gap], lines(2..5)));
 }
 
 #[tokio::test]
@@ -178,7 +184,9 @@ async fn tasks_share_the_partitions_including_added_ones() {
         Running::start(task).until(|status| status.records == 4).await;
     }
     assert_eq!(node.lines(), lines(0..8));
-    Running::start(node.task(&[])).until_error("tasks was 2").await;
+    node.produce(&rows(8..12, 4), true).await;
+    Running::start(node.task(&[])).until(|status| status.records == 4).await;
+    assert_eq!(node.lines(), lines(0..12));
 }
 
 #[tokio::test]
@@ -215,12 +223,17 @@ async fn revoked_permissions_stop_the_delivery() {
 #[tokio::test]
 async fn a_dry_run_shows_the_first_rows() {
     let node = Node::start(1, &[]).await;
-    let definition = definition(&[("from", "latest"), ("jq", "select(.n > 0) | {m: .n}")]);
-    assert_eq!(task::dry_run(&node.kafka(), &definition, None, (None, None), 3).await, Ok(Vec::new()));
-    node.produce(&[(0, row(0)), (0, row(1)), (0, "bad".to_owned()), (0, row(2))], true).await;
-    let previews = task::dry_run(&node.kafka(), &definition, None, (None, None), 3).await.unwrap();
-    assert_eq!(previews[..2], [(0, 0, Preview::Filtered), (0, 1, Preview::Row(r#"{"m":1}"#.to_owned()))]);
-    assert!(matches!(previews[2..], [(0, 2, Preview::DeadLetter(_))]));
+    let settings = [("from", "latest"), ("jq", "select(.n > 0) | {m: .n}"), ("prefix", "!{field:m}/")];
+    assert_eq!(node.task(&settings).try_out(4, true).await.unwrap().previews, []);
+    node.append("t", &[&row(0), &row(1), "bad", r#"{"n":[1]}"#, &row(2)]).await;
+    let trial = node.task(&settings).try_out(4, true).await.unwrap();
+    let previews: Vec<_> = trial.previews.into_iter().map(|it| (it.offset, it.outcome)).collect();
+    assert_eq!(previews[..2], [(0, Outcome::Filtered), (1, Outcome::Row(r#"{"m":1}"#.to_owned()))]);
+    assert!(
+        matches!(previews[2..], [(2, Outcome::DeadLetter(_)), (3, Outcome::DeadLetter(_))]),
+        "{previews:?}"
+    );
+    assert_eq!((trial.skipped_records, trial.destination_error, node.lines()), (5, None, Vec::new()));
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Builds batches and contexts on the real host, for the tests of destinations.
 #![allow(dead_code, clippy::unwrap_used)] // Each test program uses a part of it.
 
+pub(crate) mod model;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ pub(crate) fn context(allowed: &[&str]) -> Context {
         name: "test".to_owned(),
         allowed: Arc::new(AllowedDestinations::parse(allowed).unwrap()),
         tls: None,
+        pools: Default::default(),
         open_bucket: Arc::new(move |url, _| {
             assert!(url.starts_with("file://"), "{url} needs an endpoint on loopback");
             let settings = cloud::StoreSettings { url: url.to_owned(), ..Default::default() };
@@ -56,7 +59,15 @@ pub(crate) fn batch(number: u64, mut records: Vec<Record>) -> Batch {
         offsets,
         time_ms: TIME_MS,
     };
-    Batch { plan, records, decoder: Box::new(RecordDecoder::json()) }
+    let starts = plan.offsets.iter().map(|(partition, range)| (*partition, range.start)).collect();
+    Batch {
+        plan,
+        starts,
+        records,
+        decoder: Box::new(RecordDecoder::json()),
+        stops_at_rejection: false,
+        is_sparse: false,
+    }
 }
 
 /// A batch of values without keys in partition 0.

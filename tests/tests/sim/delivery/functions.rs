@@ -89,19 +89,8 @@ fn start_function(
         topic: "d.dead-letters".to_owned(),
         other_cluster: (!is_transactional).then(|| kafka.clone()),
     });
-    let (destination, (status, receiver), broken) =
-        (function.into_destination(), watch::channel(Status::default()), task::Broken::default());
-    let task = Task {
-        kafka,
-        definition,
-        version: 0,
-        index: 0,
-        destination,
-        transform: None,
-        schemas: None,
-        status,
-        broken,
-    };
+    let task = Task::new(kafka, definition, function.into_destination());
+    let receiver = task.status.subscribe();
     drop(host.spawn("function", async move {
         let (_stop, stops) = watch::channel(false);
         task.run_in_group(group, stops).await.unwrap();

@@ -12,9 +12,9 @@ use super::Runner;
 use super::tracks::Tracks;
 use crate::function::Function;
 use crate::function::pass::until_stopped;
-use crate::task::TaskError;
-use crate::task::ledger::{describe, position};
+use crate::task::ledger::position;
 use crate::task::source::{Source, offsets_at};
+use crate::task::{TaskError, describe};
 
 /// Where the partitions of a topic start if the group has no offset for them.
 struct Starts {
@@ -68,7 +68,7 @@ impl Runner {
             Tracks::new(self, Arc::clone(function), &mut source, Some(&known.insert(starts).offsets))
                 .run(stops)
                 .await;
-        source.consumer.close().await;
+        source.close().await;
         result
     }
 

@@ -152,13 +152,11 @@ impl<'a> Tracks<'a> {
             }
         }
         if self.starts.is_none() {
+            self.runner.refresh().await?;
             // Returning an error would abort the calls of all partitions.
-            if self.runner.refresh().await.is_err() {
-                self.runner.commit(self.runner.stored.clone(), &[]).await?;
-            }
             match self.runner.add_partitions().await {
                 Err(error @ TaskError::Unavailable(_)) => self.note_cluster_error(Some(error)),
-                result => drop(result?),
+                result => result?,
             }
             for (partition, offset) in self.runner.stored.offsets.clone() {
                 if !self.tracks.contains_key(&partition) {
@@ -239,7 +237,7 @@ impl<'a> Tracks<'a> {
             self.tracks
                 .extract_if(.., |_, track| track.is_stopping)
                 .for_each(|(index, _)| self.source.forget(index));
-            self.source.consumer.keep_revoked(false);
+            self.source.consumer().keep_revoked(false);
         }
     }
 
@@ -283,7 +281,7 @@ impl Tracks<'_> {
                 tracing::info!(function, partitions = ?indexes(&partitions), "partitions were assigned");
                 for partition in partitions {
                     let offset =
-                        self.source.consumer.position(&partition).unwrap_or(self.start_of(partition.1));
+                        self.source.consumer().position(&partition).unwrap_or(self.start_of(partition.1));
                     self.source.seek(partition.1, offset);
                     self.add_track(partition.1, offset);
                 }
@@ -291,7 +289,7 @@ impl Tracks<'_> {
             Event::Revoked(partitions) => {
                 tracing::info!(function, partitions = ?indexes(&partitions), "partitions were revoked");
                 partitions.iter().for_each(|(_, index)| stop(self.track(*index)));
-                self.source.consumer.keep_revoked(true);
+                self.source.consumer().keep_revoked(true);
             }
             Event::Lost(_) => {
                 tracing::warn!(

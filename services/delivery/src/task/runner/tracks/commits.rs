@@ -52,7 +52,7 @@ impl Tracks<'_> {
             .map(|(index, it)| ((topic.into(), *index), position(it.offset, it.error.clone())))
             .collect();
         self.source
-            .consumer
+            .consumer()
             .commit(&positions)
             .await
             .map_err(|error| TaskError::Unavailable(error.to_string()))

@@ -1,0 +1,159 @@
+//! The destination of a delivery with several topics or tables. It opens an ordinary destination for each.
+
+mod name;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use metadata::deliveries::{Selection, TO};
+use protocol::Uuid;
+use rows::{Row, RowError};
+
+use self::name::{Field, Name, Style};
+use super::payload::derived_id;
+use crate::batch::{Batch, Plan};
+use crate::definition::Definition;
+use crate::destination::{Context, Destination, Failure, Rejection};
+use crate::options::{Number, Options, SettingError, settings};
+
+settings! { SETTINGS;
+    TABLES_MAX: Number = Number(0..=400), "tables.max" = "300", Output,
+        "How many [tables or indexes a field may name](../guides/delivery-topics.md#tables-from-a-field), for each topic \
+         and task. 0 permits any number.";
+}
+
+/// The values of the fields that name a table.
+pub(crate) type Fields = Vec<String>;
+
+pub struct Routes {
+    selection: Selection,
+    to: String,
+    options: Options,
+    context: Context,
+    names: Vec<Name>,
+    fields: Vec<Field>,
+    /// 0 is no limit.
+    pub(crate) tables_max: usize,
+}
+
+impl Routes {
+    /// None for one topic and one table.
+    pub(super) fn new(of: &Definition, context: &Context) -> Result<Option<Routes>, SettingError> {
+        let groups = of.selection.groups();
+        let mut options = of.options.clone();
+        let mut names = Vec::new();
+        let mut fields = Vec::new();
+        if of.to.starts_with("iceberg+") && !of.to.starts_with("iceberg+http") {
+            names.push(Name::parse(TO, &of.to, None, groups, &mut fields)?);
+        }
+        for setting in ["database", "schema", "table", "index", "prefix"] {
+            let Some(text) = options.value(setting) else { continue };
+            let is_search_index = setting == "index" && !of.to.starts_with("splunk+");
+            let inner = (is_search_index || setting == "prefix")
+                .then_some(Style { keeps_dots: true, is_lower: is_search_index });
+            let is_limited = inner.is_none()
+                || is_search_index && (options.has_new_defaults() || options.contains(TABLES_MAX.name));
+            let mut unlimited = Vec::new();
+            names.push(Name::parse(
+                setting,
+                text,
+                inner,
+                groups,
+                if is_limited { &mut fields } else { &mut unlimited },
+            )?);
+        }
+        names.retain(|name| !name.is_constant());
+        if fields.is_empty() && options.contains(TABLES_MAX.name) {
+            return Err(SettingError::conflict("tables.max needs a table or an index with !{field:NAME}"));
+        }
+        if !of.has_pattern() && names.is_empty() && fields.is_empty() {
+            return Ok(None);
+        }
+        // The other tables get the records after a rejected one again, which only upserts tolerate.
+        if names.iter().any(Name::has_fields) && of.policy.waits() && !of.is_keyed() {
+            return Err(SettingError::conflict(
+                "appends to tables that a field names cannot have on.reject=stop or reject.retry.time",
+            ));
+        }
+        let tables_max = options.get(&TABLES_MAX)? as usize;
+        Ok(Some(Routes {
+            selection: of.selection.clone(),
+            to: of.to.clone(),
+            options,
+            context: context.clone(),
+            names,
+            fields,
+            tables_max,
+        }))
+    }
+
+    pub(super) fn into_destination(self) -> Result<Box<dyn Destination>, SettingError> {
+        let example = self.open(self.selection.topic().unwrap_or_default(), &[])?;
+        Ok(Box::new(Routed { example, routes: Arc::new(self) }))
+    }
+
+    /// It does no I/O.
+    pub(crate) fn open(&self, topic: &str, fields: &[String]) -> Result<Box<dyn Destination>, SettingError> {
+        let mut to = self.to.clone();
+        let mut options = self.options.clone();
+        for name in &self.names {
+            let text = name.render(&self.selection, topic, fields)?;
+            match name.setting {
+                TO => to = text,
+                setting => options.set(setting, text),
+            }
+        }
+        super::open_one(&to, options, &self.context)
+    }
+
+    /// The name of a table for users. None if all topics have the same.
+    pub(crate) fn label(&self, topic: &str, fields: &[String]) -> Option<String> {
+        let names = self.names.iter().filter_map(|name| name.render(&self.selection, topic, fields).ok());
+        names.reduce(|outer, inner| format!("{outer}.{inner}"))
+    }
+
+    pub(crate) fn reads_fields(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
+    /// Whether the fields select the destination. Otherwise they only count towards `tables.max`.
+    pub(crate) fn splits_batches(&self) -> bool {
+        self.names.iter().any(Name::has_fields)
+    }
+
+    pub(crate) fn fields_of(&self, row: &Row<'_>) -> Result<Fields, RowError> {
+        match self.splits_batches() {
+            true => self.fields.iter().map(|field| field.name_in(row)).collect(),
+            false => Ok(self.fields.iter().map(|field| field.text_in(row)).collect()),
+        }
+    }
+
+    /// Gives each topic and table its own delivery id, under which the destination stores its progress.
+    pub(crate) fn plan_for(&self, plan: &Plan, fields: &[String]) -> Plan {
+        if self.selection.topic().is_some() && fields.is_empty() {
+            return plan.clone();
+        }
+        let route = format!("{}/{}", plan.topic, fields.join("/"));
+        Plan { delivery_id: Uuid(derived_id(plan.delivery_id.0, route.as_bytes())), ..plan.clone() }
+    }
+}
+
+struct Routed {
+    /// For the test of a delivery whose tables are not known yet.
+    example: Box<dyn Destination>,
+    routes: Arc<Routes>,
+}
+
+impl Destination for Routed {
+    fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        self.example.test()
+    }
+
+    fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
+        unreachable!("the runner writes through the routes")
+    }
+
+    fn routes(&self) -> Option<Arc<Routes>> {
+        Some(Arc::clone(&self.routes))
+    }
+}

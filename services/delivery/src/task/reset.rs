@@ -1,0 +1,100 @@
+//! Sets the offsets of a delivery to its setting `from`.
+
+use std::collections::BTreeMap;
+
+use client::consumer::{Connections, Positions};
+
+use super::TaskError;
+use super::journal::Journal;
+use super::lanes::{Lanes, Scope};
+use super::ledger::{Header, Input, Progress};
+use super::source::offsets_of_topics;
+use super::topics::{self, Selected};
+use crate::definition::Definition;
+
+/// Sets the offsets to `from`, under a new delivery id. A new delivery needs this once. Stop the tasks before it, and
+/// repeat it after an error.
+pub async fn reset(kafka: &Connections, definition: &Definition) -> Result<(), TaskError> {
+    reset_at(kafka, definition, None).await
+}
+
+/// Like `reset`, but with a `version` it is fenced if a later version of the definition has started.
+pub async fn reset_at(
+    kafka: &Connections,
+    definition: &Definition,
+    version: Option<u64>,
+) -> Result<(), TaskError> {
+    let mut selected = topics::select(kafka, &definition.selection).await?;
+    selected.retain(|_, topic| topic.is_readable);
+    check_topics(definition, &selected)?;
+    let mut by_task: BTreeMap<u32, Vec<(Input, Positions)>> = BTreeMap::new();
+    for (topic, offsets) in starts(kafka, definition, &selected).await? {
+        let input = Input::records(definition, &topic);
+        let Selected { id, partitions, .. } = selected[&topic];
+        let header =
+            Header { version: version.unwrap_or(0), ..Header::new(kafka, input.tasks, id, partitions) };
+        let all = Progress { header, offsets, ..Progress::default() };
+        for lane in 0..all.header.lane_count() {
+            by_task
+                .entry(input.task_of(lane, &all.header))
+                .or_default()
+                .push((input.clone(), all.positions_of(lane, &topic)));
+        }
+    }
+    for (task, lanes) in by_task {
+        let session = Journal::new(kafka, &definition.group(), task).open().await?;
+        let mut positions = Positions::new();
+        for (input, of_lane) in lanes {
+            if let Some(version) = version {
+                Lanes::read(kafka, &input, Scope::Overview).await?.check_version(version)?;
+            }
+            positions.extend(of_lane);
+        }
+        session.commit(positions).await?;
+    }
+    Ok(())
+}
+
+/// Fails if there are too many topics, or if the only one has fewer partitions than the delivery has tasks.
+pub(super) fn check_topics(of: &Definition, selected: &BTreeMap<String, Selected>) -> Result<(), TaskError> {
+    match selected.get(&of.topic).map(|topic| topic.partitions.unsigned_abs()) {
+        Some(count) if count < of.tasks => {
+            Err(TaskError::Stopped(format!("tasks is {}, but the topic has {count} partitions", of.tasks)))
+        }
+        _ if selected.len() > topics::SELECTED_MAX => Err(topics::too_many()),
+        _ => Ok(()),
+    }
+}
+
+/// The offsets that `from` selects, by topic and partition.
+pub(super) async fn starts(
+    kafka: &Connections,
+    of: &Definition,
+    selected: &BTreeMap<String, Selected>,
+) -> Result<BTreeMap<String, BTreeMap<i32, i64>>, TaskError> {
+    let mut starts = offsets_of_topics(kafka, selected, of.from).await?;
+    if let Some(group) = &of.from_group
+        && !adopt_offsets(kafka, group, &mut starts).await?
+    {
+        let topics =
+            if of.has_pattern() { "the topics that match".to_owned() } else { format!("topic {}", of.topic) };
+        return Err(TaskError::Stopped(format!("group {group} has no offsets of {topics}; change from")));
+    }
+    Ok(starts)
+}
+
+/// Replaces the offsets that the group has committed. Returns whether it has any of them.
+pub(super) async fn adopt_offsets(
+    kafka: &Connections,
+    group: &str,
+    offsets: &mut BTreeMap<String, BTreeMap<i32, i64>>,
+) -> Result<bool, TaskError> {
+    let mut has_any = false;
+    for ((topic, index), committed) in kafka.cluster.confirmed_offsets(&group.into()).await? {
+        if let Some(offset) = offsets.get_mut(topic.as_str()).and_then(|it| it.get_mut(&index)) {
+            *offset = committed.offset;
+            has_any = true;
+        }
+    }
+    Ok(has_any)
+}

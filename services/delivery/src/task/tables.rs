@@ -1,0 +1,120 @@
+//! The open destinations of one topic: usually one, or one for each table that its fields name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::shared::Shared;
+use crate::batch::{Batch, Plan, Record};
+use crate::destination::{Destination, Failure, Rejection};
+use crate::destinations::Fields;
+
+/// An idle table among many is maintained only in one of this many rounds, because each costs requests.
+const IDLE_MAINTENANCE_ROUNDS: u64 = 15;
+
+/// What one table gets of a batch.
+pub(super) struct Part {
+    pub(super) fields: Fields,
+    pub(super) batch: Batch,
+    /// None until it is written.
+    pub(super) rejections: Option<Vec<Rejection>>,
+}
+
+struct Table {
+    destination: Box<dyn Destination>,
+    /// The rounds of maintenance since the last batch.
+    idle_rounds: u64,
+    maintenance_error: Option<Failure>,
+    /// A table that a field has named needs it to stay open.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Table {
+    fn new(destination: Box<dyn Destination>) -> Table {
+        Table { destination, idle_rounds: 0, maintenance_error: None, permit: None }
+    }
+}
+
+pub(super) struct Tables {
+    task: Arc<Shared>,
+    pub(super) topic: String,
+    open: BTreeMap<Fields, Table>,
+}
+
+/// For a task with routes.
+pub(super) fn open(task: &Shared, topic: &str, fields: &[String]) -> Result<Box<dyn Destination>, Failure> {
+    let routes = task.routes.as_ref().expect("the only destination stays open");
+    routes.open(topic, fields).map_err(|why| Failure::Refused(why.to_string()))
+}
+
+impl Tables {
+    /// A task with routes needs no `destination`.
+    pub(super) fn new(task: &Arc<Shared>, topic: &str, destination: Option<Box<dyn Destination>>) -> Tables {
+        let only = destination.filter(|_| task.routes.is_none()).map(|it| (Fields::new(), Table::new(it)));
+        Tables { task: Arc::clone(task), topic: topic.to_owned(), open: only.into_iter().collect() }
+    }
+
+    /// Writes the parts that are not yet written, and returns the first failure.
+    pub(super) async fn write(&mut self, parts: &mut [Part]) -> Result<(), Failure> {
+        let mut writes = Vec::new();
+        for part in parts {
+            if part.rejections.is_none() {
+                let table = self.open.remove_entry(&part.fields);
+                writes.push(self.task.in_turn(Box::pin(write_part(&self.task, part, table))));
+            }
+        }
+        let mut first = Ok(());
+        for (result, table) in join_all(writes).await {
+            self.open.extend(table);
+            first = first.and(result);
+        }
+        first
+    }
+
+    /// See `Destination::write_errors`. Its result does not depend on the table.
+    pub(super) async fn write_errors(
+        &mut self,
+        plan: &Plan,
+        errors: [&[(&Record, &String)]; 2],
+    ) -> Result<(), Failure> {
+        if let Some(table) = self.open.values_mut().next() {
+            return table.destination.write_errors(plan, errors).await;
+        }
+        open(&self.task, &self.topic, &[])?.write_errors(plan, errors).await
+    }
+
+    /// Returns the first error of the tables' latest maintenance.
+    pub(super) async fn maintain(&mut self) -> Option<Failure> {
+        for table in self.open.values_mut() {
+            if self.task.routes.is_none() || table.idle_rounds.is_multiple_of(IDLE_MAINTENANCE_ROUNDS) {
+                table.maintenance_error = self.task.in_turn(table.destination.maintain()).await.err();
+            }
+            table.idle_rounds += 1;
+        }
+        self.open.values().find_map(|table| table.maintenance_error.clone())
+    }
+}
+
+/// Also returns the table, if it stays open.
+async fn write_part(
+    task: &Shared,
+    part: &mut Part,
+    table: Option<(Fields, Table)>,
+) -> (Result<(), Failure>, Option<(Fields, Table)>) {
+    let opened =
+        || open(task, &part.batch.plan.topic, &part.fields).map(|it| (part.fields.clone(), Table::new(it)));
+    let (fields, mut table) = match table.map_or_else(opened, Ok) {
+        Ok(opened) => opened,
+        Err(failure) => return (Err(failure), None),
+    };
+    let result =
+        table.destination.write(&part.batch).await.map(|rejections| part.rejections = Some(rejections));
+    table.idle_rounds = 0;
+    if !fields.is_empty() && table.permit.is_none() {
+        table.permit = Arc::clone(&task.open_tables).try_acquire_owned().ok();
+    }
+    let stays_open = fields.is_empty() || table.permit.is_some();
+    (result, stays_open.then_some((fields, table)))
+}
