@@ -205,7 +205,7 @@ fn apply_makes_a_delivery_match_without_resetting_or_resuming_it() {
         &format!("delivery {}", apply.replace("--topic", "--topic-pattern")),
         "a change of topic needs a reset",
     );
-    assert_eq!(rig.change(&format!("{apply} --tasks 3")), "changed paused");
+    assert_eq!(rig.change(&format!("{apply} --tasks 2")), "changed paused");
     rig.change("resume d");
     rig.produce("{\"n\":2}\n");
     rig.wait_for("d", &[1, 2]);

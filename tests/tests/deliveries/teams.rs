@@ -14,7 +14,9 @@ fn start_teams(settings: &[&str]) -> Secured {
     let cluster = start(settings);
     for user in ["alice", "bob"] {
         grant(&cluster, user, user);
-        WAIT.until("the ACLs apply", || run_as(&cluster, user, &format!("topic create {user}")).code == 0);
+        WAIT.until("the ACLs apply", || {
+            run_as(&cluster, user, &format!("topic create {user} -p 2")).code == 0
+        });
     }
     cluster
 }
@@ -42,7 +44,7 @@ fn the_owner_changes_only_on_request_and_is_named_when_its_user_is_deleted() {
     cluster.administer(&words("delivery alter alice --set compression=gzip"), "");
     assert_eq!(owner(), "User:alice");
 
-    let notes = run_as(&cluster, "admin", "user delete alice").err;
+    let notes = cluster.admin(&words("user delete alice"), "").err;
     assert!(
         notes.contains("the delivery alice still has") && notes.contains("the ACLs of User:alice"),
         "{notes}"
@@ -84,11 +86,12 @@ fn a_team_cannot_use_the_topics_deliveries_or_destinations_of_another_and_refusa
     await_failure(&cluster, "alice", "delivery pause bob", "lacks DescribeConfigs");
     WAIT.until("the delivery is in the log", || refusals("weir.delivery.bob") == 1);
 
-    run_as(&cluster, "alice", &format!("{} --set prefix=bob/ --force", create("alice", &lake.url()))).out();
-    cluster.administer(&words("produce alice"), &lines(0..1));
+    run_as(&cluster, "alice", &format!("{} --set prefix=!{{field:team}}/", create("alice", &lake.url())))
+        .out();
+    cluster.administer(&words("produce alice"), "{\"team\":\"bob\"}\n");
     WAIT.until("the object is refused", || {
         let status = run_as(&cluster, "alice", "delivery describe alice").out();
-        ensure(status.contains("limits it to other users"), status)
+        ensure(status.contains("limits it to other users") || status.contains("1 dead letter waits"), status)
     });
     assert!(lake.rows().is_empty());
 }

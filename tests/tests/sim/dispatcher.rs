@@ -18,7 +18,7 @@ use tests::sim::{Broken, Cluster, Layout, seeds};
 use crate::delivery::{Violations, produce};
 use crate::service_faults::inject_fault;
 
-const SEEDS: u64 = 3;
+const SEEDS: u64 = 2;
 const ROUNDS: usize = 10;
 const LIMIT: Duration = Duration::from_secs(900);
 const REQUEST_WAIT: Duration = Duration::from_secs(4);

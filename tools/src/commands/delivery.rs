@@ -110,7 +110,10 @@ async fn define(
 ) -> Result<Output, String> {
     let name = &args.name;
     if args.dry_run {
-        return Ok(preview::output(operations::preview(client, name, change, args.rows.into()).await?));
+        return Ok(preview::output(
+            operations::preview(client, name, change, args.rows.into()).await?,
+            change,
+        ));
     }
     let stored = operations::change(client, name, change, args.force).await?;
     let after = operations::wait_until_started(client, limit, name, &stored).await;
@@ -125,6 +128,7 @@ async fn define(
     }
     output.remarks.notes.extend(preview::note_of_skipped(
         stored.skipped_records,
+        change,
         &format!("run `weir delivery reset {name} --from earliest`"),
     ));
     if let (Some(before), Ok(after)) = (&stored.before, &after)

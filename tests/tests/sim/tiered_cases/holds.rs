@@ -20,8 +20,12 @@ const LOCAL: (&str, &str) = ("remote.storage.enable", "false");
 const GROUP: &str = "weir.delivery.d";
 
 async fn define(case: &Case) {
+    define_with(case, ("topic", TOPIC)).await;
+}
+
+async fn define_with(case: &Case, source: (&str, &str)) {
     // With `restored`, it does not wait for a reset.
-    let settings = [("topic", TOPIC), ("to", "s3://lake/t"), ("paused", "true"), ("restored", "a test")];
+    let settings = [source, ("to", "s3://lake/t"), ("paused", "true"), ("restored", "a test")];
     requests::configure(&case.any(), (ResourceType::DELIVERY.0, "d"), &settings).await.unwrap();
     case.sleep(1).await;
 }
@@ -55,6 +59,18 @@ fn retention_by_time_waits_for_a_delivery_until_the_limit() {
         case.assert_log(10..35).await;
         case.skip(2 * MINUTE).await;
         assert_eq!(case.offset(EARLIEST).await, 35);
+    });
+}
+
+#[test]
+fn retention_waits_for_a_delivery_with_a_pattern() {
+    let configs = &[LOCAL, ("retention.bytes", "1")];
+    simulate(Setup { configs, settings: TWO_HOURS, ..TWO_REPLICAS }, async |case: Case| {
+        define_with(&case, ("topic.pattern", ".+")).await;
+        deliver(&case, 0).await;
+        case.write(45).await;
+        deliver(&case, 10).await;
+        assert_eq!([11, 12].map(|broker| case.replica(broker).offsets().log_start.0), [10, 10]);
     });
 }
 

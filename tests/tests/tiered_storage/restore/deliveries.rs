@@ -29,6 +29,10 @@ fn saved_state(site: &Site, offset: i64, is_wanted: impl Fn(&Value) -> bool) -> 
     state().unwrap()
 }
 
+fn has_secret(bucket: &Path) -> bool {
+    files(bucket).keys().any(|path| String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains(SECRET))
+}
+
 /// The delivered values without their padding, sorted.
 fn delivered(lake: &Path) -> Vec<String> {
     let mut ends = Vec::new();
@@ -37,6 +41,39 @@ fn delivered(lake: &Path) -> Vec<String> {
     }
     ends.sort();
     ends
+}
+
+#[test]
+fn a_pattern_continues_at_its_offsets_and_the_key_of_a_function_comes_back() {
+    let [bucket, lake] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key_file, KEY).unwrap();
+    let allowed = format!("weir.delivery.allowed.destinations={}/", url(lake.path()));
+    let key = format!("weir.remote.backup.key={KEY}");
+    let produce = |site: &Site, value: &str| site.weir(&format!("produce t -v {value:0>1200}"));
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, &allowed, &key]);
+    lost.weir(&format!(
+        "config set broker default weir.aws.functions=f=function+http://127.0.0.1/?code={SECRET}"
+    ));
+    let topic_dir = lost.create("t", &format!("-p 1 {TIERED}"));
+    lost.weir(&format!(
+        "delivery create d --topic-pattern t.* --to {} --format raw --interval 1s",
+        url(lake.path())
+    ));
+    produce(&lost, "copied");
+    produce(&lost, "lost");
+    wait_for_copy(&topic_dir, 0, 1);
+    saved_state(&lost, 2, |_| true);
+    drop(lost);
+    assert!(!has_secret(bucket.path()));
+
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID, &allowed, &key]);
+    site.weir(&format!("cluster restore --key-file {}", key_file.path().display()));
+    assert!(site.weir("config describe broker default").contains(SECRET));
+    site.weir("delivery resume d");
+    produce(&site, "new");
+    LONG_WAIT.until("the new record arrives", || delivered(lake.path()).iter().any(|it| it == "new"));
+    assert_eq!(delivered(lake.path()), ["copied", "lost", "new"]);
 }
 
 #[test]
@@ -71,8 +108,7 @@ fn a_restored_delivery_is_paused_and_delivers_new_records_at_reused_offsets() {
     drop(lost);
     std::fs::remove_file(&lake).unwrap();
     std::fs::rename(&aside, &lake).unwrap();
-    let has_secret = |path: &Path| String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains(SECRET);
-    assert!(!files(bucket.path()).keys().any(|path| has_secret(path)));
+    assert!(!has_secret(bucket.path()));
 
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID, &allowed, &key]);
     let report = site.cli.run("cluster restore");

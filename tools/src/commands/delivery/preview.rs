@@ -1,5 +1,6 @@
 //! The output of `--dry-run`.
 
+use admin::deliveries::operations::{Change, FROM};
 use admin::deliveries::{Outcome, Preview, TableForecast, Trial};
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::output::Output;
 const COLUMNS: [&str; 5] = ["partition", "offset", "result", "topic", "content"];
 
 /// The JSON is an array with an item for each row. The first item also has the tables and the skipped records.
-pub(super) fn output(trial: Trial) -> Output {
+pub(super) fn output(trial: Trial, change: &Change) -> Output {
     let mut rows = Output::new(&COLUMNS);
     let mut output = Output::new(&COLUMNS).with_optional(&["tables", "skipped_records"]);
     for preview in trial.previews {
@@ -24,7 +25,7 @@ pub(super) fn output(trial: Trial) -> Output {
         output.note("the topic has no records to show");
     }
     output.remarks.notes.extend(trial.notes);
-    output.remarks.notes.extend(note_of_skipped(trial.skipped_records, "use --from earliest"));
+    output.remarks.notes.extend(note_of_skipped(trial.skipped_records, change, "use --from earliest"));
     match trial.destination_error {
         Some(why) => output.failure(format!("the destination failed its test: {why}")),
         None => output.note("the destination passed its test"),
@@ -33,10 +34,15 @@ pub(super) fn output(trial: Trial) -> Output {
     output.with_text(tables(&rows, &[columns(&trial.tables)]))
 }
 
-pub(super) fn note_of_skipped(count: u64, remedy: &str) -> Option<String> {
+/// It omits the remedy if the user has chosen the start, because the destination may have the earlier records.
+pub(super) fn note_of_skipped(count: u64, change: &Change, remedy: &str) -> Option<String> {
+    let has_default_start =
+        matches!(change, Change::Create(it) | Change::Apply(it) if !it.contains_key(FROM));
     let records = if count == 1 { "record" } else { "records" };
-    (count > 0)
-        .then(|| format!("the delivery skips {count} stored {records}; to deliver all records, {remedy}"))
+    (count > 0).then(|| match has_default_start {
+        true => format!("the delivery skips {count} stored {records}; to deliver all records, {remedy}"),
+        false => format!("the delivery skips {count} stored {records} before its position `from`"),
+    })
 }
 
 /// A row stays JSON text, because parsing it could round its numbers.
