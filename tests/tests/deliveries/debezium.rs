@@ -44,14 +44,12 @@ fn await_equal(cli: &Cli, name: &str, differences: impl Fn() -> String) {
     let described = CATCH_UP.until(&format!("{name} equals the source"), || {
         let output = cli.run(&format!("delivery describe {name} -o json"));
         let described: Value = serde_json::from_str(&output.out).map_err(|_| output.err)?;
-        ensure(
-            described["state"] == "running" && described["oldest_undelivered_age_ms"].is_null(),
-            &described,
-        )?;
+        let is_current = described["behind_seconds"].as_i64().is_none_or(|seconds| seconds == 0);
+        ensure(described["state"] == "running" && is_current, &described)?;
         let found = differences();
         ensure(found.is_empty(), format!("{found}\n{described}")).map(|()| described)
     });
-    assert_eq!(described["counts"]["dead_letters"], 0, "{described}");
+    assert_eq!(described["dead_letters"], 0, "{described}");
     // The counts start again with a killed broker.
     assert_eq!(cli.run(&format!("consume {name}.dead-letters --from earliest --exit-at-end")).out, "");
 }
@@ -145,16 +143,16 @@ fn copies_follow_real_debezium_while_brokers_are_killed() {
         database.sql(&workload::round(&mut random, round, 100));
         nodes[round % 3].kill();
         nodes[round % 3].launch();
+        await_equal(&cli, "created", || differences_in_schema(&database, "created", &TABLES));
         // The later changes of types must meet stored rows.
         if round % 3 == 2 {
-            await_equal(&cli, "created", || differences_in_schema(&database, "created", &TABLES));
             await_equal(&cli, "existing", || differences_in_schema(&database, "existing", &TABLES[2..]));
             await_equal(&cli, "lake", || differences_in_lake(&database, &python, &lake));
         }
     }
     let types = "SELECT DISTINCT pg_typeof(c_timestamptz), pg_typeof(c_numeric), pg_typeof(c_interval), \
-                 pg_typeof(c_jsonb), pg_typeof(c_uuid) FROM created.types";
-    assert_eq!(database.sql(types), "timestamp with time zone|numeric|interval|json|uuid");
+                 pg_typeof(c_jsonb), pg_typeof(c_jsons), pg_typeof(c_uuid) FROM created.types";
+    assert_eq!(database.sql(types), "timestamp with time zone|numeric|interval|json|json[]|uuid");
 }
 
 #[test]

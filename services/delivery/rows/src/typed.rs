@@ -80,7 +80,7 @@ impl SchemaDecoder {
         Ok(columns)
     }
 
-    /// The type at the source of a field whose column is text or JSON.
+    /// The type at the source of a field whose column is text or JSON. For a list, that of its elements.
     pub fn sql_type(&self, path: &[&str]) -> Option<&'static str> {
         if let Schema::Avro(schema) = &*self.schema { avro::sql_type(schema, path) } else { None }
     }

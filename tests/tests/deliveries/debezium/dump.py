@@ -28,6 +28,8 @@ def shown(value: pa.Scalar, is_nested: bool) -> object:
     if not value.is_valid:
         return None
     match value:
+        case pa.MapScalar():
+            return dict(value.as_py())
         case pa.ListScalar():
             return [shown(item, True) for item in value]
         case pa.StructScalar():

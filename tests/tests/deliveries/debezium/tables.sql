@@ -17,6 +17,7 @@ INSERT INTO workload.samples VALUES
   ('float8', 'double precision', '{5,NaN,Infinity,0.30000000000000004,2e23}'),
   ('decimal', 'numeric(10,2)', '{12.34,-99999999.99,0}'),
   ('large', 'numeric(60,10)', '{1.5,-12345678901234567890123456789012345678901234567890.0123456789}'),
+  ('rounded', 'numeric(5,-2)', '{1200,-9999900,0}'),
   ('numeric', 'numeric', '{5,0.33333333333333333333,-1e50,1e-120}'),
   ('money', 'money', '{12.34,-1234567.89}'),
   ('domain', 'amount', '{1.5}'),

@@ -193,6 +193,16 @@ fn the_types_of_debezium_are_the_same_in_json_and_avro() {
 }
 
 #[test]
+fn a_decimal_with_a_negative_scale_at_the_source_is_an_integer() {
+    for text in ["1200", "-9999900", "0"] {
+        let unscaled = schemas::decimal::parse(text, Some(1100)).unwrap().unscaled;
+        let converted =
+            ConnectType::Decimal { precision: 5, scale: 1100 }.convert(&Value::Bytes(unscaled.into()));
+        assert_eq!(converted.unwrap().text(), text);
+    }
+}
+
+#[test]
 fn a_length_in_a_schema_does_not_make_a_huge_value() {
     let empty = Value::String("".into());
     assert_eq!(ConnectType::Bits { length: 1 << 31 }.convert(&empty).unwrap().text(), "0");

@@ -58,6 +58,7 @@ fn type_at<'s>(schema: &'s Schema, path: &[&str]) -> Option<&'s avro::Type> {
 
 pub(super) fn sql_type(schema: &Schema, path: &[&str]) -> Option<&'static str> {
     let of = type_at(schema, path)?;
+    let of = if let Kind::Array(item) = &of.kind { without_null(schema.types(), *item) } else { of };
     match connect_type(of, Mapping::All) {
         Some(connect) => connect.sql_type(),
         None => (logical_type(of.logical?) == Type::Json).then_some("numeric"),

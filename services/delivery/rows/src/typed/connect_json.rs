@@ -51,12 +51,13 @@ impl ConnectSchema {
         Ok(self.root.convert(payload, &mut Size::default())?)
     }
 
-    /// The type at the source of a field whose column is text or JSON.
+    /// The type at the source of a field whose column is text or JSON. For a list, that of its elements.
     pub fn sql_type(&self, path: &[&str]) -> Option<&'static str> {
         let node = path.iter().try_fold(&self.root, |node, name| match node {
             Node::Struct(fields) => fields.get(*name).map(|(_, node)| node),
             _ => None,
         })?;
+        let node = if let Node::List(element) = node { &**element } else { node };
         if let Node::Logical(logical) = node { logical.sql_type() } else { None }
     }
 }

@@ -204,8 +204,33 @@ fn decimal(value: &Value<'_>, kind: &Type, scale: i32) -> Option<Value<'static>>
     let bytes = bytes(value)?;
     match (kind, from_big_endian(&bytes)) {
         (Type::Decimal { scale, .. }, Some(unscaled)) => Some(Value::Decimal { unscaled, scale: *scale }),
+        // Debezium reads PostgreSQL's negative scales as unsigned numbers of 11 bits.
+        _ if (1048..2048).contains(&scale) => large_decimal(&without_zeros(&bytes, scale as u32)?, 0).ok(),
         _ => large_decimal(&bytes, scale).ok(),
     }
+}
+
+/// Divides a big-endian two's complement integer by a power of ten. None if that leaves a remainder.
+fn without_zeros(number: &[u8], zeros: u32) -> Option<Vec<u8>> {
+    const BYTES_MAX: usize = 2048;
+    const ZEROS_PER_PASS: u32 = 16;
+    let is_negative = *number.first().filter(|_| number.len() <= BYTES_MAX)? >= 0x80;
+    let mut number = number.to_vec();
+    for removed in (0..zeros).step_by(ZEROS_PER_PASS as usize) {
+        let divisor = 10_u64.pow(ZEROS_PER_PASS.min(zeros - removed));
+        let mut remainder = if is_negative { divisor - 1 } else { 0 };
+        for byte in &mut number {
+            let part = remainder * 256 + u64::from(*byte);
+            *byte = (part / divisor) as u8;
+            remainder = part % divisor;
+        }
+        if remainder != 0 {
+            return None;
+        }
+    }
+    let sign = if is_negative { 0xff } else { 0 };
+    let sign_bytes = number.iter().take_while(|byte| **byte == sign).count();
+    Some(number.split_off(sign_bytes.saturating_sub(1)))
 }
 
 /// The bytes are a little-endian number.
