@@ -16,7 +16,7 @@ const ALLOWED: &[(&str, usize)] = &[
     ("services/delivery/iceberg", 2),
     ("services/gateway", 1),
     ("services/registry", 2),
-    ("storage/cloud", 30),
+    ("storage/cloud", 29),
 ];
 
 /// Also counts aliases of `String`, which would hide such results.

@@ -109,12 +109,17 @@ fn the_position_of_a_delete_outlasts_maintenance_and_other_tasks_but_not_a_reset
 
 #[test]
 fn a_delete_counts_although_the_table_does_not_exist_yet() {
-    simulate(1, |_, context| async move {
-        let mut destination = open(&ORDERED, &context);
-        destination.write(&change(1, 0, 100, None)).await.unwrap();
-        destination.write(&change(0, 1, 50, Some("{}"))).await.unwrap();
-        assert!(read(&context, &["id"]).await.is_empty());
-    });
+    for partition_by in ["", "id"] {
+        simulate(1, |_, context| async move {
+            let mut destination = open(&[&ORDERED[..], &[("partition.by", partition_by)]].concat(), &context);
+            destination.write(&change(1, 0, 100, None)).await.unwrap();
+            if partition_by.is_empty() {
+                destination = open(&ORDERED, &context);
+            }
+            destination.write(&change(0, 1, 50, Some("{}"))).await.unwrap();
+            assert!(read(&context, &["id"]).await.is_empty());
+        });
+    }
 }
 
 /// The second record has three rows, of which the second does not fit.

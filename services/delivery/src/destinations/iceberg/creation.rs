@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use iceberg::{NewTable, TimeTypes};
-use rows::{Column, Row, RowError, Value};
+use rows::{Column, Growth, Row, RowError, Value};
 
 use super::origin::with_origin_columns;
 use super::settings::Settings;
 use super::shape::Shape;
 use crate::batch::{Batch, share_thread};
-use crate::changes::{Change, Position};
+use crate::changes::{Change, Mode, Position};
 use crate::destination::Rejection;
 
 /// The deletes that arrived before the table existed, by partition and offset. A truncate has no key.
@@ -69,6 +69,13 @@ impl<'a> Creation<'a> {
     }
 }
 
+/// Whether the key of a delete has the types of later keys, and the table can get all else later.
+fn can_start_with_key(settings: &Settings) -> bool {
+    (settings.changes.key_fields().is_empty() || settings.changes.mode() == Mode::Debezium)
+        && settings.growth != Growth::None
+        && settings.partition_by.roots().next().is_none()
+}
+
 pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: bool) -> Start<'a> {
     let shape = Shape::of_new_table(settings);
     let mut creation = Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false };
@@ -100,6 +107,13 @@ pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: b
         if stops && !creation.has_rows && !rejections.is_empty() {
             break;
         }
+    }
+    if let Some(key) = deletes.values().find_map(|it| it.0.as_ref())
+        && !creation.has_rows
+        && can_start_with_key(settings)
+    {
+        // The table stores the position of the delete for other tasks. After an error, it stays in memory.
+        let _ = creation.add(key, key.clone(), None, true);
     }
     if !creation.has_rows {
         return Start::Nothing(rejections, deletes);
