@@ -59,8 +59,7 @@ pub(crate) async fn run(
     let time_ms = content.point.as_ref().map(|(time_ms, _)| *time_ms);
     let definitions =
         deliveries::prepare(&backup.state.deliveries, key.as_ref(), saved, time_ms, &mut remarks)?;
-    let wanted =
-        backup.state.topics.iter().map(|topic| content.wanted(topic)).collect::<Result<Vec<_>, _>>()?;
+    let wanted = backup.state.topics.iter().map(|it| content.wanted(it)).collect::<Result<Vec<_>, _>>()?;
     saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
 
     let (results, group_count, delivery_count);
