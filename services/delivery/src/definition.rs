@@ -18,7 +18,8 @@ use crate::{decoding, destinations, function};
 settings! { SETTINGS;
     TOPIC: Text = Text, "topic", Output, "The topic to read.";
     TOPIC_PATTERN: Text = Text, "topic.pattern", Operation,
-        "In place of `topic`: a regular expression for the whole name of [several topics](../guides/delivery-topics.md).";
+        "In place of `topic`: a regular expression for the whole name of \
+         [several topics](../guides/delivery-topics.md).";
     TO: Text = Text, "to", Output, "The URL of the destination.";
     FROM: Text = Text, "from" = "latest", Operation,
         "Where a new or reset delivery starts: `earliest`, `latest`, a time, or `group:NAME` for the offsets of a \

@@ -51,7 +51,12 @@ pub(super) async fn watch(task: &Shared) {
             refresh_at = clock.now() + REFRESH_INTERVAL;
             // A failure must not stop the delivery, and the offsets outlast many attempts.
             if let Err(error) = Box::pin(refresh(task, &input)).await {
-                tracing::debug!(target: super::runner::LOG_TARGET, group = input.group, error = ?error.to_string(), "cannot refresh offsets");
+                tracing::debug!(
+                    target: super::runner::LOG_TARGET,
+                    group = input.group,
+                    error = ?error.to_string(),
+                    "cannot refresh offsets"
+                );
             }
         }
         let written = task.status.borrow().dead_letters;

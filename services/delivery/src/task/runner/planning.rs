@@ -62,7 +62,11 @@ impl Runner {
         if progress.header.plan.is_some() && (was_rearranged.is_none() || progress.ends != self.stored.ends) {
             // The destination must not skip the batch, because it may have rejected some of its records.
             progress.change_id(&self.task.kafka);
-            tracing::warn!(target: LOG_TARGET, delivery = self.task.definition.name, "settings or schemas of a batch changed; it may appear twice");
+            tracing::warn!(
+                target: LOG_TARGET,
+                delivery = self.task.definition.name,
+                "settings or schemas of a batch changed; it may appear twice"
+            );
             self.task.status.send_modify(|status| status.changed_batches += 1);
         }
         let is_merged = may_rearrange && self.task.changes.is_some() && progress.ends.len() > 1;

@@ -31,7 +31,14 @@ impl Runner {
         if self.status.borrow().error.as_ref() != Some(error) {
             let delivery = &self.task.definition.name;
             let topic = self.input.is_matched.then_some(&self.input.topic);
-            tracing::warn!(target: LOG_TARGET, delivery, task = self.task.index, topic, error = ?error.to_string(), "delivery is interrupted");
+            tracing::warn!(
+                target: LOG_TARGET,
+                delivery,
+                task = self.task.index,
+                topic,
+                error = ?error.to_string(),
+                "delivery is interrupted"
+            );
         }
         self.status.send_modify(|status| status.error = Some(error.clone()));
         match error {
@@ -117,7 +124,14 @@ impl Runner {
     pub(super) fn note_gap(&self, partition: i32, offsets: Range<i64>) {
         let delivery = &self.task.definition.name;
         let topic = self.task.definition.has_pattern().then_some(&self.tables.topic);
-        tracing::warn!(target: LOG_TARGET, delivery, topic, partition, ?offsets, "records were deleted before their delivery");
+        tracing::warn!(
+            target: LOG_TARGET,
+            delivery,
+            topic,
+            partition,
+            ?offsets,
+            "records were deleted before their delivery"
+        );
         let gap = Gap {
             topic: topic.cloned().unwrap_or_default(),
             partition,

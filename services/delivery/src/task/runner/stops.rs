@@ -36,8 +36,20 @@ impl Runner {
         assert!(next.offsets[&partition] == offset, "a partition waits at its first undelivered record");
         let stop = next.stops.entry(partition).or_insert_with(|| {
             let delivery = &self.task.definition.name;
-            tracing::warn!(target: LOG_TARGET, delivery, topic = self.input.topic, partition, offset, error = ?reason, "a record was rejected; its partition waits");
-            Stop { since_ms: self.task.kafka.host.clock().wall_ms(), reason: String::new(), is_skipped: false }
+            tracing::warn!(
+                target: LOG_TARGET,
+                delivery,
+                topic = self.input.topic,
+                partition,
+                offset,
+                error = ?reason,
+                "a record was rejected; its partition waits"
+            );
+            Stop {
+                since_ms: self.task.kafka.host.clock().wall_ms(),
+                reason: String::new(),
+                is_skipped: false,
+            }
         });
         stop.reason = short_reason(reason);
         self.retry_at.insert(partition, self.now() + (self.waited(stop) / 2).clamp(RETRY_WAIT_MIN, WAIT_MAX));

@@ -1,6 +1,7 @@
 //! Several topics and tables in one task, and the memory that they share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use admin::deliveries::State;
 use delivery::service::Budget;
@@ -117,6 +118,11 @@ fn lake_for(node: &mut Node) -> (tempfile::TempDir, String) {
     let lake = tempfile::tempdir().unwrap();
     let url = format!("file://{}", lake.path().display());
     node.context = support::context(&[&url]);
+    let open_existing = Arc::clone(&node.context.open_bucket);
+    node.context.open_bucket = Arc::new(move |url, credentials| {
+        std::fs::create_dir_all(url.trim_start_matches("file://")).unwrap();
+        open_existing(url, credentials)
+    });
     (lake, format!("iceberg+{url}/!{{field:t|lower}}"))
 }
 
