@@ -39,7 +39,6 @@ use pool::Pool;
 use positions::Positions;
 use progress::{Progress, State};
 use redshift::Staging;
-pub(crate) use settings::split_table;
 use step::Missing;
 use types::{Product, Types};
 
@@ -57,14 +56,13 @@ pub fn open(
     let pool_key = format!("{url} {:?}", options.peek(&settings::USER)?);
     let server = Server::new(url, options, context)?;
     let product = server.product;
-    split_table(options)?;
-    let schema = options.get(&settings::SCHEMA)?;
+    let [schema, table] = settings::table_name(options)?;
     let named = |table: String| -> Result<TableName, SettingError> {
         let name = TableName::new(product, &schema, &table)?;
         context.allowed.check_below(url, &name.parts())?;
         Ok(name)
     };
-    let table = named(options.get(&settings::TABLE)?)?;
+    let table = named(table)?;
     let progress = named(options.get(&settings::PROGRESS_TABLE)?)?;
     let positions = named(options.get(&settings::POSITIONS_TABLE)?)?;
     if table == progress {

@@ -7,7 +7,7 @@ use rows::RowError;
 use super::catalog::Catalog;
 use super::connection::{Connection, QueryError};
 use super::positions::Positions;
-use super::schedule::Schedule;
+use super::schedule::{Schedule, undone};
 use super::statements::{self, Statements};
 use super::step::{Action, Encoder, Shape, Step};
 use super::traits::Traits;
@@ -186,11 +186,15 @@ impl<'a> Load<'a> {
         if steps.is_empty() {
             return Ok(());
         }
-        let shapes: BTreeSet<_> = steps.iter().map(|step| &step.shape).collect();
+        let of_steps: Vec<_> =
+            steps.iter().map(|step| &step.shape).zip(undone(steps, self.table, &self.traits)).collect();
+        let shapes: BTreeSet<_> = of_steps.iter().copied().collect();
         let numbers: BTreeMap<_, _> = shapes.iter().copied().zip(0_usize..).collect();
-        let branches = steps.iter().map(|step| Some(numbers[&step.shape].to_string())).collect();
+        let branches = of_steps.iter().map(|shape| Some(numbers[shape].to_string())).collect();
         let texts = steps.iter().map(|step| Some(array(step.texts.iter().map(Option::as_deref)))).collect();
-        let block = statements::sequence(shapes.iter().map(|shape| self.statements(shape).for_one_step()));
+        let block = statements::sequence(
+            shapes.iter().map(|(shape, is_undone)| self.statements(shape).for_one_step(*is_undone)),
+        );
         self.connection.query_arrays::<String>(statements::DECLARE_STEPS, &[branches, texts]).await?;
         self.connection.run(&block).await
     }

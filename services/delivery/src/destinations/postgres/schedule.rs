@@ -12,6 +12,8 @@ use crate::destinations::tables::Table;
 const GROUP_STEPS_MIN: usize = 8;
 /// An index may reject a larger row, so the server must try to store it.
 const REPLACED_BYTES_MAX: usize = 2000;
+/// The changes of a key in a sequence before any is undone. Undoing one costs as much as passing many versions.
+const VERSIONS_MIN: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Schedule<'a> {
@@ -23,22 +25,20 @@ pub(super) struct Schedule<'a> {
 
 impl<'a> Schedule<'a> {
     pub(super) fn new(steps: &'a [Step], table: &Table, traits: &Traits) -> Schedule<'a> {
-        let Some(first) = steps.first() else { return Schedule::default() };
+        let steps: Vec<_> = steps.iter().collect();
+        let Some(&first) = steps.first() else { return Schedule::default() };
         // `COPY` inserts its rows in their order.
         let is_copied = first.shape.action == Action::Append && traits.takes_copy;
         if steps.len() == 1 || is_copied && steps.iter().all(|step| step.shape == first.shape) {
-            return Schedule {
-                groups: vec![(first.shape.clone(), steps.iter().collect())],
-                sequence: Vec::new(),
-            };
+            return Schedule { groups: vec![(first.shape.clone(), steps)], sequence: Vec::new() };
         }
         if traits.coupling == Coupling::Rows {
-            return Schedule { groups: Vec::new(), sequence: steps.iter().collect() };
+            return Schedule { groups: Vec::new(), sequence: steps };
         }
         let mut groups: BTreeMap<(bool, &Shape), Vec<&Step>> = BTreeMap::new();
         let mut later = Vec::new();
         let mut changed = BTreeSet::new();
-        for (step, is_replaced) in steps.iter().zip(replaced(steps, table)) {
+        for (&step, is_replaced) in steps.iter().zip(replaced(&steps, table)) {
             let is_replaced = is_replaced && traits.coupling == Coupling::None;
             let is_first =
                 step.shape.action != Action::Move && !step.keys.iter().any(|key| changed.contains(key));
@@ -67,8 +67,28 @@ impl<'a> Schedule<'a> {
     }
 }
 
-/// Whether the next change of each step's key sets the same columns, and only a value's syntax can fail the step.
-fn replaced(steps: &[Step], table: &Table) -> Vec<bool> {
+/// The steps of a sequence that the server may undo as soon as it has accepted them, because nothing depends on them.
+/// Each update passes all versions of its row in the transaction, so a frequent key would take quadratic time.
+pub(super) fn undone(sequence: &[&Step], table: &Table, traits: &Traits) -> Vec<bool> {
+    let Some(linking) = &traits.linking_columns else { return vec![false; sequence.len()] };
+    let mut earlier: BTreeMap<&str, (usize, &Step)> = BTreeMap::new();
+    let mut undone = replaced(sequence, table);
+    for (&step, is_undone) in sequence.iter().zip(&mut undone) {
+        for key in &step.keys {
+            let (count, last) = earlier.entry(key).or_insert((0, step));
+            let mut values = step.shape.columns.iter().zip(step.texts.iter().zip(&last.texts));
+            *is_undone &= *count >= VERSIONS_MIN
+                && last.shape == step.shape
+                && values.all(|(at, (new, old))| !linking.contains(at) || new == old);
+            *count += 1;
+            *last = step;
+        }
+    }
+    undone
+}
+
+/// Whether the next change of each step's key sets the same columns, and the step is small and has its required values.
+fn replaced(steps: &[&Step], table: &Table) -> Vec<bool> {
     let mut next: BTreeMap<&str, &Shape> = BTreeMap::new();
     let mut replaced = vec![false; steps.len()];
     for (step, is_replaced) in steps.iter().zip(&mut replaced).rev() {

@@ -36,33 +36,19 @@ settings! { SETTINGS;
     IAM_ROLE: Text = Text, "iam.role", Operation, "For Redshift: the role of `COPY`, instead of the default role.";
 }
 
-/// Moves the schema of `table=SCHEMA.TABLE` to its setting. Call it before templates are resolved: `schema` is set
-/// afterwards, so that a dot in a topic or a field cannot select another schema.
-pub(crate) fn split_table(options: &mut Options) -> Result<(), SettingError> {
-    let Some(table) = options.peek(&TABLE)? else { return Ok(()) };
-    if !options.has_new_defaults() || options.peek(&SCHEMA)?.is_some() {
-        return Ok(());
+/// The schema and the table.
+pub(super) fn table_name(options: &mut Options) -> Result<[String; 2], SettingError> {
+    let may_have_schema = options.has_new_defaults() && options.peek(&SCHEMA)?.is_none();
+    let schema = options.get(&SCHEMA)?;
+    let table = options.get(&TABLE)?;
+    match table.split_once('.').filter(|_| may_have_schema) {
+        None => Ok([schema, table]),
+        Some((schema, name)) if !name.contains('.') => Ok([schema.to_owned(), name.to_owned()]),
+        Some(_) => Err(SettingError::invalid(
+            TABLE.name,
+            "must be TABLE or SCHEMA.TABLE; for a name with dots, set schema",
+        )),
     }
-    let mut is_in_template = false;
-    let is_separator = |c: char| {
-        is_in_template = c == '{' || is_in_template && c != '}';
-        c == '.' && !is_in_template
-    };
-    let schema = match table.split(is_separator).collect::<Vec<_>>()[..] {
-        [_] => options.get(&SCHEMA)?,
-        [schema, name] if !schema.is_empty() => {
-            options.set(TABLE.name, name);
-            schema.to_owned()
-        }
-        _ => {
-            return Err(SettingError::invalid(
-                TABLE.name,
-                "must be TABLE or SCHEMA.TABLE; for a name with dots, set schema",
-            ));
-        }
-    };
-    options.set(SCHEMA.name, schema);
-    Ok(())
 }
 
 #[cfg(test)]
@@ -70,19 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_literal_dot_selects_a_schema() {
-        let split = |defaults: &str, table: &str| {
-            let mut options = Options::new([("defaults", defaults), ("table", table)]);
-            split_table(&mut options).ok()?;
-            Some(format!(
-                "{} {}",
-                options.peek(&SCHEMA).unwrap().unwrap_or_default(),
-                options.get(&TABLE).unwrap()
-            ))
+    fn a_dot_selects_the_schema_only_in_a_new_delivery_without_one() {
+        let name = |defaults: &str, schema: &str, table: &str| {
+            table_name(&mut Options::new([("defaults", defaults), ("schema", schema), ("table", table)]))
         };
-        assert_eq!(split("0.3", "sales.!{field:a.b}").unwrap(), "sales !{field:a.b}");
-        assert_eq!(split("0.3", "!{field:a.b}").unwrap(), "public !{field:a.b}");
-        assert_eq!(split("0.2", "sales.orders").unwrap(), " sales.orders");
-        assert_eq!(split("0.3", "shop.sales.orders"), None);
+        assert_eq!(name("0.3", "", "sales.orders").unwrap(), ["sales", "orders"]);
+        assert_eq!(name("0.3", "own", "sales.orders").unwrap(), ["own", "sales.orders"]);
+        assert_eq!(name("0.2", "", "sales.orders").unwrap(), ["public", "sales.orders"]);
+        assert!(name("0.3", "", "shop.sales.orders").is_err());
     }
 }

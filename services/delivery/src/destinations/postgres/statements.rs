@@ -14,6 +14,9 @@ use crate::destinations::tables::{Table, TableColumn};
 pub(super) const NO_ROW: &str =
     "the record has a placeholder for an unchanged value, but the table has no such row";
 
+/// An error that only rolls back a step.
+const UNDO: &str = "SQLSTATE 'WEIR1'";
+
 /// A block takes no parameters, so it reads them from a cursor: the number of each step's branch, and its values.
 pub(super) const DECLARE_STEPS: &str = "DECLARE weir_steps NO SCROLL CURSOR FOR \
     SELECT branch::int, texts::text[] FROM unnest($1, $2) AS u (branch, texts)";
@@ -55,13 +58,17 @@ impl Statements<'_> {
     }
 
     /// A branch of `sequence`.
-    pub(super) fn for_one_step(&self) -> String {
+    pub(super) fn for_one_step(&self, is_undone: bool) -> String {
         let values = self.list(|number, it| Some(format!("weir.texts[{number}]::{} AS c{number}", it.cast)));
         let source = format!("(SELECT {values}) AS s");
         let check = self
             .missing_row(&source)
             .map(|query| format!("IF EXISTS ({query}) THEN RAISE '{NO_ROW}'; END IF"));
-        check.into_iter().chain(self.changes(&source)).map(|statement| statement + "; ").collect()
+        let sql: String = check.into_iter().chain(self.changes(&source)).map(|it| it + "; ").collect();
+        match is_undone {
+            true => format!("BEGIN {sql}RAISE {UNDO}; EXCEPTION WHEN {UNDO} THEN NULL; END; "),
+            false => sql,
+        }
     }
 
     fn column(&self, at: usize) -> &TableColumn {

@@ -23,6 +23,10 @@ const TRAITS: &str = "
     UNION SELECT 'check' FROM parts JOIN pg_constraint ON conrelid = id WHERE contype = 'c'
     UNION SELECT 'check' FROM columns JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_type e ON e.oid = t.typelem
         WHERE 'd' IN (t.typtype, e.typtype) OR attgenerated <> ''
+    UNION SELECT CASE WHEN indexprs IS NULL AND indpred IS NULL AND attgenerated = '' THEN 'unique ' || attname::text
+        ELSE 'computed unique' END
+        FROM parts JOIN pg_index ON indrelid = id LEFT JOIN columns ON attrelid = id AND attnum = ANY (indkey)
+        WHERE indisunique OR indisexclusion
     UNION SELECT 'collation' FROM columns JOIN pg_collation c ON c.oid = attcollation WHERE NOT collisdeterministic
     UNION SELECT 'counter ' || attname::text FROM columns LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
         WHERE attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE '%nextval(%'";
@@ -41,6 +45,8 @@ pub(super) enum Coupling {
 #[derive(Default)]
 pub(super) struct Traits {
     pub(super) coupling: Coupling,
+    /// The columns through which an update can affect other rows. None if any column can.
+    pub(super) linking_columns: Option<Vec<usize>>,
     pub(super) takes_copy: bool,
     pub(super) takes_on_conflict: bool,
 }
@@ -62,19 +68,20 @@ impl Traits {
         let has_limit = |it: &TableColumn| {
             matches!(it.kind.without_null(), Kind::Parsed | Kind::Array(_)) && it.sql_type.contains('(')
         };
-        let coupling =
-            if has(&["rule", "policy", "trigger", "recursive", "referenced", "uniques", "collation"])
-                || counters.any(|name| !table.key.iter().any(|it| it == name))
-                || table.columns.iter().any(is_opaque_key)
-            {
-                Coupling::Rows
-            } else if has(&["check"]) || table.columns.iter().any(has_limit) {
-                Coupling::Checks
-            } else {
-                Coupling::None
-            };
+        let is_opaque = has(&["rule", "policy", "trigger", "recursive", "collation", "computed unique"])
+            || table.columns.iter().any(is_opaque_key);
+        let unique = words.iter().filter_map(|word| table.position(word.strip_prefix("unique ")?));
+        let linking_columns = (!is_opaque).then(|| unique.collect());
+        let has_counter = counters.any(|name| !table.key.iter().any(|it| it == name));
+        let coupling = if is_opaque || has_counter || has(&["referenced", "uniques"]) {
+            Coupling::Rows
+        } else if has(&["check"]) || table.columns.iter().any(has_limit) {
+            Coupling::Checks
+        } else {
+            Coupling::None
+        };
         // `COPY` checks foreign keys only at its end, and an error before it reads rows breaks the connection.
         let takes_copy = !has(&["view", "policy", "recursive", "before insert statement"]);
-        Ok(Traits { coupling, takes_copy, takes_on_conflict: !has(&["rule"]) })
+        Ok(Traits { coupling, linking_columns, takes_copy, takes_on_conflict: !has(&["rule"]) })
     }
 }

@@ -17,6 +17,7 @@ async fn the_table_does_not_depend_on_where_batches_end() {
     histories_end_as_the_model(&server).await;
     constraints_act_as_on_single_records(&server).await;
     related_changes_keep_their_order(&server).await;
+    a_frequent_key_leaves_few_versions(&server).await;
     missing_fields_follow_the_setting(&server).await;
     a_reset_forgets_positions(&server).await;
     tasks_that_share_a_key_keep_the_newer_change(&server).await;
@@ -121,7 +122,9 @@ async fn related_changes_keep_their_order(server: &Server) {
         keyed(&[(1, r#"{"texts":"a"}"#), (1, ""), (1, r#"{"branch":"\\\"","weir":"NULL","'\\$$":""}"#)]);
     assert_eq!(open(server.port, "weir", UPSERT).write(&batch(0, records)).await, Ok(vec![]));
     assert_eq!(server.sql("TABLE weir").await, "1|-|\\\"|NULL|");
+}
 
+async fn a_frequent_key_leaves_few_versions(server: &Server) {
     let mut changes = vec![(1, r#"{"s":"::1"}"#); 500];
     changes[200].1 = r#"{"s":"not a network"}"#;
     server.sql("CREATE TABLE hot (id int PRIMARY KEY, s inet)").await;
@@ -132,6 +135,20 @@ async fn related_changes_keep_their_order(server: &Server) {
         "8192",
         "replaced changes are not written"
     );
+
+    let row = |n: i32, u: i32| json!({"n": n, "u": u}).to_string();
+    let mut changes: Vec<_> = (1..3000).map(|n| (1, row(n, 1))).collect();
+    changes.extend([(1, row(1, 2)), (2, row(1, 2)), (1, row(1, 1))]);
+    changes.extend((-200..=200).map(|n| (1, row(n, 1))));
+    server.sql("CREATE TABLE checked (id int PRIMARY KEY, n int CHECK (n <> 0), u int UNIQUE)").await;
+    let rejections = open(server.port, "checked", UPSERT).write(&batch(0, keyed(&changes))).await.unwrap();
+    assert_eq!(indexes(&rejections), [3000, 3202]);
+    let versions = "CREATE EXTENSION pageinspect; \
+        SELECT count(*) FROM generate_series(0, pg_relation_size('checked')::int / 8192 - 1) page, \
+        heap_page_items(get_raw_page('checked', page)) WHERE txid_status(t_xmin::text::bigint) = 'committed'";
+    let versions: u32 = server.sql(versions).await.parse().unwrap();
+    assert!((100..1500).contains(&versions), "{versions}");
+    assert_eq!(server.sql("TABLE checked").await, "1|200|1");
 }
 
 async fn missing_fields_follow_the_setting(server: &Server) {
