@@ -43,8 +43,11 @@ use self::writer::Writer;
 use crate::batch::{Batch, Record};
 use crate::definition::Definition;
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::options::{Options, SettingError, Table};
 use crate::task::{Group, TaskError, connections};
+
+pub(crate) const TABLES: &[Table] =
+    &[mapping::SETTINGS, failures::SETTINGS, remote::SETTINGS, crate::destinations::endpoint::SETTINGS];
 
 /// Each call may hold a response in the memory of a broker.
 const CALLS_OF_TASK_MAX: usize = 32;

@@ -1,14 +1,24 @@
 //! The settings of a delivery as text. Each part takes those that it knows, and any other is an error.
 
+mod catalog;
 mod error;
+mod setting;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
-use std::time::Duration;
 
 use metadata::deliveries::SECRET_PREFIX;
 
+pub use self::catalog::{has_effect_on_output, reference_page};
 pub use self::error::SettingError;
+pub(crate) use self::setting::settings;
+pub use self::setting::{Choice, Effect, Flag, Form, Kind, Number, Pairs, Seconds, Setting, Table, Text};
+
+settings! { SETTINGS;
+    DEFAULTS: Choice<bool> = Choice(&[("0.2", false), ("0.3", true)]), "defaults" = "0.2", Output,
+        "The release whose defaults apply. From `weir.version` 3 on, a new delivery gets `0.3`.";
+}
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, Default)]
@@ -26,94 +36,74 @@ impl Options {
         }
     }
 
-    /// Sets granted values, whether or not they are set. One grant can have the credentials for several kinds of delivery.
-    pub fn replace(&mut self, values: &BTreeMap<String, String>) {
-        let is_credential = |name: &&String| {
-            *name == "user"
-                || [SECRET_PREFIX, "aws.", "transform.", "on.failure."].iter().any(|it| name.starts_with(it))
-        };
-        self.optional.extend(values.keys().filter(is_credential).cloned());
-        self.values.extend(values.clone());
-    }
-
-    /// An empty value counts as not set.
-    pub fn text(&mut self, name: &str) -> Option<String> {
-        self.values.remove(name).filter(|value| !value.is_empty())
-    }
-
-    pub fn required(&mut self, name: &str) -> Result<String, SettingError> {
-        self.text(name).ok_or_else(|| SettingError::Missing(name.to_owned()))
-    }
-
-    /// The first choice is the default.
-    pub fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<T, SettingError> {
-        let Some(value) = self.text(name) else { return Ok(choices[0].1) };
-        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value.trim()));
-        found.map(|(_, choice)| *choice).ok_or_else(|| {
-            let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-            SettingError::value(name, &value, format!("be one of {}", words.join(", ")))
-        })
-    }
-
-    pub fn number(&mut self, name: &str) -> Result<Option<u64>, SettingError> {
-        let parse = |value: String| {
-            value.trim().parse().map_err(|_| SettingError::value(name, value, "be a whole number"))
-        };
-        self.text(name).map(parse).transpose()
-    }
-
-    pub fn number_in(&mut self, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, SettingError> {
-        match self.number(name)? {
-            Some(value) if !range.contains(&value) => Err(SettingError::OutOfRange {
-                name: name.to_owned(),
-                value,
-                min: *range.start(),
-                max: *range.end(),
-            }),
-            value => Ok(value),
-        }
-    }
-
-    /// Like `number_in`, with the error text that destinations use.
-    pub(crate) fn limit(&mut self, name: &str, min: u64, max: u64) -> Result<Option<u64>, SettingError> {
-        match self.number(name)? {
-            Some(value) if value < min || value > max => {
-                Err(SettingError::invalid(name, format!("must be between {min} and {max}")))
+    /// Sets granted values. One grant can have the credentials for several kinds of delivery.
+    ///
+    /// A different value of the delivery is an error. With the defaults of 0.2 it is replaced, so that an upgrade stops
+    /// no delivery.
+    pub fn replace(&mut self, granted: &BTreeMap<String, String>) -> Result<(), SettingError> {
+        for (name, value) in granted.iter().filter(|_| self.has_new_defaults()) {
+            // An equal secret is a conflict too, so that a guess cannot be tested.
+            if self
+                .value(name)
+                .is_some_and(|own| name.starts_with(SECRET_PREFIX) || own.trim() != value.trim())
+            {
+                return Err(SettingError::invalid(
+                    name,
+                    "is set by the granted credentials; remove it from the delivery",
+                ));
             }
-            value => Ok(value),
+        }
+        self.optional.extend(granted.keys().filter(|name| catalog::is_credential(name)).cloned());
+        self.values.extend(granted.clone());
+        Ok(())
+    }
+
+    /// The text of a setting, which is not taken. An empty value counts as not set.
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Takes the value, or gives the default.
+    pub fn get<K: Kind>(&mut self, setting: &Setting<K>) -> Result<K::Value, SettingError> {
+        match (self.find(setting)?, setting.default) {
+            (Some(value), _) => Ok(value),
+            (None, Some(default)) => setting.kind.parse(setting.name, default.to_owned()),
+            (None, None) => {
+                setting.kind.absent().ok_or_else(|| SettingError::Missing(setting.name.to_owned()))
+            }
         }
     }
 
-    /// The default is false.
-    pub fn flag(&mut self, name: &str) -> Result<bool, SettingError> {
-        self.choice(name, &[("false", false), ("true", true)])
+    /// Takes the value that the user has set, and ignores the default.
+    pub fn find<K: Kind>(&mut self, setting: &Setting<K>) -> Result<Option<K::Value>, SettingError> {
+        let value = self.peek(setting);
+        self.values.remove(setting.name);
+        value
     }
 
-    /// A number without a unit is in seconds, as in AWS's settings.
-    pub fn duration_in(
-        &mut self,
-        name: &str,
-        range: RangeInclusive<Duration>,
-    ) -> Result<Option<Duration>, SettingError> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        let (text, with_unit) =
-            (text.trim(), |text: &str| u64::try_from(admin::moment::duration_ms(text).ok()?).ok());
-        let ms = match text.strip_suffix("ms") {
-            Some(number) => number.parse().ok(),
-            None => with_unit(text).or_else(|| with_unit(&format!("{text}s"))),
-        };
-        let invalid = || {
-            let rule = format!("be from {}s to {}s", range.start().as_secs(), range.end().as_secs());
-            SettingError::value(name, text, rule)
-        };
-        ms.map(Duration::from_millis).filter(|it| range.contains(it)).map(Some).ok_or_else(invalid)
+    /// Like `find`, but another part must still take the setting.
+    pub fn peek<K: Kind>(&self, setting: &Setting<K>) -> Result<Option<K::Value>, SettingError> {
+        self.value(setting.name).map(|text| setting.kind.parse(setting.name, text.to_owned())).transpose()
     }
 
-    /// A setting whose value is a JSON object of texts.
-    pub fn pairs(&mut self, name: &str) -> Result<BTreeMap<String, String>, SettingError> {
-        let text = self.text(name).unwrap_or_else(|| "{}".to_owned());
-        serde_json::from_str(&text)
-            .map_err(|_| SettingError::invalid(name, "must be a JSON object whose values are strings"))
+    /// Like `peek`, for a setting that several parts read and none has to take.
+    pub fn share<K: Kind>(&mut self, setting: &Setting<K>) -> Result<Option<K::Value>, SettingError> {
+        self.optional.insert(setting.name.to_owned());
+        self.peek(setting)
+    }
+
+    /// For refusing a setting that belongs to another part.
+    pub fn contains(&self, name: &str) -> bool {
+        self.value(name).is_some()
+    }
+
+    pub fn set(&mut self, name: &str, text: impl Into<String>) {
+        self.values.insert(name.to_owned(), text.into());
+    }
+
+    /// False for a delivery that must behave as in release 0.2.
+    pub fn has_new_defaults(&self) -> bool {
+        matches!(self.peek(&DEFAULTS), Ok(Some(true)))
     }
 
     /// For a value that means "not set".
@@ -128,11 +118,14 @@ impl Options {
             name.strip_prefix(SECRET_PREFIX).unwrap_or(name).starts_with(&prefix)
                 && !name.starts_with(&format!("{prefix}{SECRET_PREFIX}"))
         });
-        Options::new(taken.map(|(name, value)| (name.replacen(&prefix, "", 1), value)))
+        let mut part = Options::new(taken.map(|(name, value)| (name.replacen(&prefix, "", 1), value)));
+        part.set(DEFAULTS.name, self.value(DEFAULTS.name).unwrap_or_default());
+        part
     }
 
     /// Fails if a setting was not taken, because it would have no effect.
-    pub fn finish(self) -> Result<(), SettingError> {
+    pub fn finish(mut self) -> Result<(), SettingError> {
+        self.find(&DEFAULTS)?;
         self.values
             .keys()
             .find(|name| !self.optional.contains(*name))

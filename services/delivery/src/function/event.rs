@@ -159,6 +159,7 @@ mod tests {
     fn the_bound_of_the_size_holds_for_the_longest_fields() {
         let envelope = Envelope { topic: &"t".repeat(249), arn: None, servers: String::new() };
         let record = Record {
+            row: None,
             partition: i32::MAX,
             offset: i64::MAX,
             timestamp_ms: i64::MIN,

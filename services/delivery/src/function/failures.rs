@@ -14,10 +14,16 @@ use crate::batch::Record;
 use crate::definition::Definition;
 use crate::destination::{Context, Failure};
 use crate::destinations::objects;
-use crate::options::{Options, SettingError};
+use crate::options::{Options, SettingError, Text, settings};
 use crate::task::{TaskError, connections, letters};
 
-const SETTING: &str = "on.failure";
+settings! { SETTINGS;
+    ON_FAILURE: Text = Text, "on.failure", Output,
+        "Where records go that are given up: `kafka://TOPIC`, on which the owner needs Write, or an allowed \
+         bucket. Its credentials are `on.failure.NAME` and `secret.on.failure.NAME`.";
+}
+
+const SETTING: &str = ON_FAILURE.name;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
@@ -47,7 +53,7 @@ impl FailureStore {
         options: &mut Options,
         context: &Context,
     ) -> Result<FailureStore, SettingError> {
-        let Some(url) = options.text(SETTING) else {
+        let Some(url) = options.find(&ON_FAILURE)? else {
             return Ok(FailureStore::DeadLetters(Writer::new(connections(client), &of.dead_letter_topic)));
         };
         let url = url.strip_prefix("arn:aws:s3:::").map_or(url.clone(), |bucket| format!("s3://{bucket}"));

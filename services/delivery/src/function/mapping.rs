@@ -3,15 +3,44 @@
 use std::time::Duration;
 
 use super::filter::Filter;
-use crate::options::{Options, SettingError};
+use crate::options::{Choice, Flag, Number, Options, Seconds, SettingError, Text, settings};
 
-const SECOND: Duration = Duration::from_secs(1);
 /// As in Lambda.
 pub(super) const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(900);
 const ARN_BYTES_MAX: usize = 1024;
+const SOURCES: &[(&str, EventSource)] = &[
+    ("aws:kafka", EventSource::Msk),
+    ("SelfManagedKafka", EventSource::SelfManaged),
+    ("aws:kinesis", EventSource::Kinesis),
+];
+
+settings! { SETTINGS;
+    BATCH_SIZE: Number = Number(1..=10_000), "batch.size" = "100", Output,
+        "The maximum number of records in an event.";
+    WINDOW: Seconds = Seconds(0..=300), "window" = "500ms", Output, "How long a batch waits for more records.";
+    PARALLEL: Number = Number(1..=10), "parallel" = "1", Output,
+        "Concurrent batches of one partition, in order per key.";
+    CONCURRENCY: Number = Number(1..=200), "concurrency", Output,
+        "Concurrent calls of each task, at most 32 in the cluster. The default is 8, or 1 for AWS's emulator, \
+         whose function is named `function`.";
+    FILTER: Text = Text, "filter" = "[]", Output,
+        "A [pattern](function-events.md#filters), a JSON list of patterns, or FilterCriteria.";
+    RETRIES: Number = Number(0..=10_000), "retries", Output,
+        "Calls after the first. The default has no limit; with `on.failure` it is 10, except for `aws:kinesis`.";
+    RECORD_AGE_MAX: Seconds = Seconds(60..=604_800), "record.age.max", Output,
+        "Records with an older timestamp are given up.";
+    BISECT: Flag = Flag, "bisect" = "false", Output, "Halves a failed batch. A split is not an attempt.";
+    PARTIAL_FAILURES: Flag = Flag, "partial.failures" = "false", Output,
+        "Repeats only [the records that the handler lists](function-events.md#partial-failures).";
+    EVENT_SOURCE: Choice<EventSource> = Choice(SOURCES), "event.source" = "aws:kafka", Output,
+        "The form of events.";
+    SOURCE_ARN: Text = Text, "source.arn", Output, "The ARN of the source in events.";
+    CALL_TIMEOUT: Seconds = Seconds(1..=CALL_TIMEOUT_MAX.as_secs()), "call.timeout", Output,
+        "The time-out of a call. The default is 930 s with `lambda+`, and otherwise 60 s.";
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventSource {
+pub(crate) enum EventSource {
     Msk,
     SelfManaged,
     Kinesis,
@@ -38,28 +67,23 @@ impl Mapping {
     /// Takes its settings. `concurrency` is the default of that setting.
     pub fn parse(options: &mut Options, concurrency: u64) -> Result<Mapping, SettingError> {
         // AWS writes "without a limit" as -1.
-        options.remove_if("retries", "-1");
-        options.remove_if("record.age.max", "-1");
-        let sources = [
-            ("aws:kafka", EventSource::Msk),
-            ("SelfManagedKafka", EventSource::SelfManaged),
-            ("aws:kinesis", EventSource::Kinesis),
-        ];
-        let source = options.choice("event.source", &sources)?;
+        options.remove_if(RETRIES.name, "-1");
+        options.remove_if(RECORD_AGE_MAX.name, "-1");
+        let source = options.get(&EVENT_SOURCE)?;
         let parse_filter =
             if source == EventSource::Kinesis { Filter::parse_for_stream } else { Filter::parse };
         let mapping = Mapping {
-            batch_size: options.number_in("batch.size", 1..=10_000)?.unwrap_or(100) as usize,
-            window: options.duration_in("window", Duration::ZERO..=300 * SECOND)?.unwrap_or(SECOND / 2),
-            parallel: options.number_in("parallel", 1..=10)?.unwrap_or(1) as usize,
-            concurrency: options.number_in("concurrency", 1..=200)?.unwrap_or(concurrency) as usize,
-            filter: parse_filter(options.text("filter").as_deref().unwrap_or("[]"))?,
-            retries: options.number_in("retries", 0..=10_000)?,
-            record_age_max: options.duration_in("record.age.max", 60 * SECOND..=604_800 * SECOND)?,
-            bisects: options.flag("bisect")?,
-            has_partial_failures: options.flag("partial.failures")?,
+            batch_size: options.get(&BATCH_SIZE)? as usize,
+            window: options.get(&WINDOW)?,
+            parallel: options.get(&PARALLEL)? as usize,
+            concurrency: options.find(&CONCURRENCY)?.unwrap_or(concurrency) as usize,
+            filter: parse_filter(&options.get(&FILTER)?)?,
+            retries: options.find(&RETRIES)?,
+            record_age_max: options.find(&RECORD_AGE_MAX)?,
+            bisects: options.get(&BISECT)?,
+            has_partial_failures: options.get(&PARTIAL_FAILURES)?,
             source,
-            source_arn: options.text("source.arn"),
+            source_arn: options.find(&SOURCE_ARN)?,
         };
         match &mapping.source_arn {
             Some(_) if source == EventSource::SelfManaged => {
@@ -76,7 +100,7 @@ impl Mapping {
 
 /// Takes the setting `call.timeout`.
 pub(super) fn call_timeout(options: &mut Options, default: Duration) -> Result<Duration, SettingError> {
-    Ok(options.duration_in("call.timeout", SECOND..=CALL_TIMEOUT_MAX)?.unwrap_or(default))
+    Ok(options.find(&CALL_TIMEOUT)?.unwrap_or(default))
 }
 
 #[cfg(test)]

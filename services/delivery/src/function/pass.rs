@@ -321,7 +321,7 @@ impl Run {
         if let Some(offset) = self.report(&error) {
             tracing::warn!(function, partition, offset, error = ?error.to_string(), "a batch has failed; retrying");
         }
-        let wait = self.backoff.next_wait();
+        let wait = self.backoff.next_wait().max(error.wait_min());
         self.pause(wait).await
     }
 

@@ -19,9 +19,27 @@ use super::{CallError, Handler};
 use crate::batch::Record;
 use crate::destination::{Context, Failure};
 use crate::destinations::guid;
-use crate::options::{Options, SettingError};
+use crate::options::{Choice, Number, Options, SettingError, Text, settings};
 
-const SETTING: &str = "transform";
+settings! { SETTINGS;
+    TRANSFORM: Text = Text, "transform", Operation,
+        "The URL of a [function that changes the values](#transforms) before they are decoded.";
+}
+
+// Users write these with the prefix `transform.`.
+settings! { PART_SETTINGS;
+    BYTES: Number = Number(1024..=3 << 20), "bytes" = "1048576", Operation,
+        "The size of an event. Each task makes one call at a time.";
+    RETRIES: Number = Number(0..=300), "retries" = "3", Operation,
+        "Calls after a failed one. Then its records are rejected.";
+    EVENT: Choice<bool> = Choice(&[("direct", false), ("msk", true)]), "event" = "direct", Operation,
+        "`msk` is for a function that expects `kafkaRecordValue` instead of `data`.";
+    DELIVERY_ARN: Text = Text, "delivery.arn", Operation, "The `deliveryStreamArn` of events, and their region.";
+    STREAM_ARN: Text = Text, "stream.arn", Operation,
+        "The ARN of the topic as a stream. Events then have `kinesisRecordMetadata`.";
+}
+
+const SETTING: &str = TRANSFORM.name;
 /// The names, the id and the metadata of a record.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 
@@ -145,7 +163,7 @@ fn read_verdicts(body: &[u8]) -> Result<BTreeMap<String, Verdict>, CallError> {
 impl Transform {
     /// Takes the setting `transform`, and those that start with it. It does no I/O.
     pub fn open(options: &mut Options, context: &Context) -> Result<Option<Transform>, SettingError> {
-        let Some(url) = options.text(SETTING) else { return Ok(None) };
+        let Some(url) = options.find(&TRANSFORM)? else { return Ok(None) };
         let mut own = options.part(SETTING);
         let opened = Remote::open(&url, &mut own, context)
             .and_then(|it| Transform::new(&context.name, Box::new(it), own));
@@ -163,14 +181,14 @@ impl Transform {
             None => Err(SettingError::invalid("stream.arn", "must end with :stream/TOPIC")),
         };
         let transform = Transform {
-            stream: options.text("stream.arn").map(stream).transpose()?,
+            stream: options.find(&STREAM_ARN)?.map(stream).transpose()?,
             handler,
             delivery_arn: options
-                .text("delivery.arn")
+                .find(&DELIVERY_ARN)?
                 .unwrap_or_else(|| arn("firehose", &format!("deliverystream/{name}"))),
-            has_msk_events: options.choice("event", &[("direct", false), ("msk", true)])?,
-            event_bytes: options.number_in("bytes", 1024..=3 << 20)?.unwrap_or(1 << 20) as usize,
-            retries: options.number_in("retries", 0..=300)?.unwrap_or(3),
+            has_msk_events: options.get(&EVENT)?,
+            event_bytes: options.get(&BYTES)? as usize,
+            retries: options.get(&RETRIES)?,
         };
         options.finish().map(|()| transform)
     }

@@ -72,24 +72,3 @@ impl SettingError {
         Self::Within(name, Box::new(self))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::options::Options;
-
-    #[test]
-    fn errors_that_are_made_of_parts_keep_their_texts() {
-        let options = || Options::new([("a", "7")]);
-        let unclosed = SettingError::Template("prefix", TemplateError::UnclosedExpression);
-        for (error, text) in [
-            (options().flag("a").unwrap_err(), r#"a is "7", but must be one of false, true"#),
-            (options().number_in("a", 1..=2).unwrap_err(), "a is 7, but must be from 1 to 2"),
-            (options().limit("a", 1, 2).unwrap_err(), "a must be between 1 and 2"),
-            (options().finish().unwrap_err().within("b"), "b: this destination has no setting a"),
-            (SettingError::ErrorPrefix(unclosed.into()), "error.prefix has a !{ without }"),
-        ] {
-            assert_eq!(error.to_string(), text);
-        }
-    }
-}
