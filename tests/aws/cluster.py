@@ -260,9 +260,9 @@ class Cluster:
                     messages.append(message)
         return messages
 
-    def name_function(self, endpoint):
+    def name_function(self, endpoint, suffix=""):
         name = unique("function")
-        self.weir("config", "set", "broker", "default", f"weir.aws.functions+={name}=function+{endpoint.url}")
+        self.weir("config", "set", "broker", "default", f"weir.aws.functions+={name}=function+{endpoint.url}{suffix}")
         wait("the function", lambda: name in self.setting("broker", 1, "weir.aws.functions"))
         return f"arn:aws:lambda:us-east-1:000000000000:function:{name}"
 

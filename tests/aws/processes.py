@@ -152,6 +152,7 @@ class Endpoint(http.server.ThreadingHTTPServer):
     def __init__(self, respond):
         super().__init__(("127.0.0.1", 0), EndpointRequest)
         self.respond, self.bodies, self.headers = respond, [], []
+        self.paths = []
         self.url = f"http://127.0.0.1:{self.server_port}/"
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
@@ -172,6 +173,7 @@ class EndpointRequest(http.server.BaseHTTPRequestHandler):
         self.handle_body(json.loads(body) if body.startswith("{") else body or self.path)
 
     def handle_body(self, body):
+        self.server.paths.append(self.path)
         self.server.headers.append(self.headers)
         self.server.bodies.append(body)
         try:

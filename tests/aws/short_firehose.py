@@ -214,11 +214,14 @@ class Firehose(FirehoseTest):
 
 
 class LittleMemory(FirehoseTest):
-    settings = {"weir.delivery.memory.bytes": 128 << 20}
+    # Enough for one task.
+    settings = {"weir.delivery.memory.bytes": 3 << 20}
 
     def test_a_stream_that_cannot_run_is_refused_and_an_existing_topic_is_used(self):
         self.cluster.weir("topic", "create", f"firehose.{self.name}")
-        self.assert_error("LimitExceededException", self.create, request=self.s3(BufferingHints={"SizeInMBs": 128}))
+        self.firehose.create_delivery_stream(DeliveryStreamName="other", **self.s3())
+        self.assert_error("LimitExceededException", self.create, request=self.s3())
+        self.firehose.delete_delivery_stream(DeliveryStreamName="other")
         self.assertNotIn("FailureDescription", self.create(self.s3()))
         self.cluster.weir("delivery", "pause", self.name)
         self.assertIn("paused", self.describe()["FailureDescription"]["Details"])

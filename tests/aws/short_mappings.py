@@ -55,6 +55,26 @@ class Mappings(ClusterTest):
                          [202, 409, 202, 202])
         self.assert_error("ResourceNotFoundException", client.get_event_source_mapping, UUID=uuid)
 
+    def test_the_key_in_a_url_reaches_only_its_function(self) -> None:
+        uuid = self.create(FunctionName=self.cluster.name_function(self.function, "a?code=hunter2"))["UUID"]
+        self.client.update_event_source_mapping(UUID=uuid, BatchSize=2)
+        self.stream.put(b"a")
+        self.received_until(b"a")
+        described = self.cluster.weir("delivery", "describe", f"mapping-{uuid}").stdout
+        self.assertNotIn("hunter2", described)
+        self.assertIn("secret.query", described)
+        self.assertRegex(described, r"DEFAULTS +0\.2")
+        self.client.update_event_source_mapping(UUID=uuid, FunctionName=self.function_arn)
+        self.stream.put(b"b")
+        self.received_until(b"b")
+        self.assertEqual(set(self.function.paths), {"/a?code=hunter2", "/"})
+
+    def test_a_function_can_be_limited_to_users(self) -> None:
+        theirs = self.cluster.name_function(self.function, " users=User:billing")
+        for name in (theirs, f"{theirs}:2"):
+            self.assert_error("AccessDeniedException", self.create, naming="weir.aws.functions", FunctionName=name)
+        self.create(FunctionName=self.cluster.name_function(self.function, " users=User:billing;User:ANONYMOUS"))
+
     def test_an_event_has_the_fields_of_kinesis_and_whole_aggregates(self):
         self.stream.put(b"old")
         self.create(StartingPosition="LATEST")

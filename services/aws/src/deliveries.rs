@@ -7,7 +7,9 @@ use admin::deliveries::operations::{self, Change, Stored};
 use admin::deliveries::{Changes, Description, State};
 use admin::wait_limit::WaitLimit;
 use metadata::Image;
-use metadata::deliveries::{Delivery, OWNER, PAUSED, SECRET_PREFIX, TO, TOPIC, group_of};
+use metadata::deliveries::{
+    DEFAULTS, Delivery, OLD_DEFAULTS, OWNER, PAUSED, SECRET_PREFIX, TO, TOPIC, group_of,
+};
 use metadata::documents::Fields;
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
@@ -22,6 +24,8 @@ const ARGUMENTS: &str = "arguments";
 const TRANSLATED: &str = "translated";
 const ARGUMENTS_BYTES_MAX: usize = 32_000;
 const START_WAIT: Duration = Duration::from_secs(15);
+/// The settings that can have the URL of a function, and the secrets for its parameters.
+const FUNCTION_URLS: [(&str, &str); 2] = [(TO, "secret.query"), ("transform", "secret.transform.query")];
 
 /// The settings of a delivery. Not `Debug`, because it contains secrets.
 #[derive(Default)]
@@ -42,6 +46,24 @@ impl Settings {
 
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// The parameters of a function's URL can have a key of the operator, which users must not see.
+    fn hide_function_keys(&mut self, stored: Option<&Delivery>) {
+        let is_function = |url: &str| url.starts_with("function+") || url.starts_with("lambda+");
+        for (name, secret) in FUNCTION_URLS {
+            let url = self.get(name).to_owned();
+            let before = stored.map_or("", |it| it.value(name));
+            if url == before {
+                continue;
+            }
+            if let Some((address, query)) = url.split_once('?').filter(|_| is_function(&url)) {
+                self.set(name, address);
+                self.set(secret, query);
+            } else if is_function(before) {
+                self.clear(secret);
+            }
+        }
     }
 }
 
@@ -88,11 +110,16 @@ impl Managed {
     pub(crate) async fn create(
         request: &Request,
         (api, name): (Api, &str),
-        settings: Settings,
+        mut settings: Settings,
         arguments: &Value,
         mut fields: Fields,
     ) -> Result<()> {
         fields.extend(fields_of(&settings, arguments)?.into_iter().chain([set(TOPIC, settings.get(TOPIC))]));
+        settings.hide_function_keys(None);
+        // These defaults are closer to AWS. Before that version they apply anyway, and release 0.2 rejects the setting.
+        if request.image().features.has_weir_formats_3() {
+            settings.set(DEFAULTS, OLD_DEFAULTS);
+        }
         let (client, change) = (
             request.client()?,
             Change::Create(
@@ -161,13 +188,14 @@ impl Managed {
             &mut |image: &Image| Ok(Document::other(image, &self.document.name).change(fields.clone()));
         request.user.update(json!({"delivery": name}), decide).await?;
         let before = Some(Description { version, ..Description::default() });
-        settled(&client, name, &Stored { before, is_changed: !changes.is_empty(), destination_error: None })
+        settled(&client, name, &Stored { before, is_changed: !changes.is_empty(), ..Stored::default() })
             .await;
         Ok(())
     }
 
     /// The owner need not repeat the secrets of a destination whose URLs stay the same.
-    fn decide_changes(&self, request: &Request, settings: Settings) -> Changes {
+    fn decide_changes(&self, request: &Request, mut settings: Settings) -> Changes {
+        settings.hide_function_keys(Some(&self.delivery));
         let mut changes: Changes =
             self.document.json::<Vec<String>>(TRANSLATED).into_iter().map(|name| (name, None)).collect();
         changes.extend(
@@ -177,6 +205,14 @@ impl Managed {
             name.starts_with(SECRET_PREFIX)
                 || value.as_deref().unwrap_or_default() != self.delivery.value(name)
         });
+        let is_stored_key = |name: &str, value: &Option<String>| {
+            FUNCTION_URLS.iter().any(|(_, secret)| *secret == name)
+                && value.as_deref() == Some(self.delivery.value(name))
+        };
+        // A secret counts as a new definition, which pausing must not need.
+        if changes.iter().all(|(name, value)| name == PAUSED || is_stored_key(name, value)) {
+            changes.retain(|name, _| name == PAUSED);
+        }
         let is_same_receiver =
             [TO, "transform", "credentials"].iter().all(|name| !changes.contains_key(*name));
         if is_same_receiver
@@ -236,8 +272,8 @@ pub(crate) fn function_name(text: &str) -> &str {
 pub(crate) fn function_url(request: &Request, name: &str) -> Result<String> {
     let url = [name, name.split(':').next().unwrap_or_default()]
         .into_iter()
-        .find_map(|it| request.look_up("weir.aws.functions", it));
-    url.ok_or_else(|| {
+        .find_map(|it| request.look_up("weir.aws.functions", it).transpose());
+    url.transpose()?.ok_or_else(|| {
         Kind::Invalid
             .error(format!("The function {name} has no URL; an operator must add it to weir.aws.functions"))
     })
@@ -250,7 +286,7 @@ pub(crate) fn bucket_url(request: &Request, arn: Input<'_>) -> Result<String> {
     let name = resource_in(arn.text(1..=2048)?, "s3")
         .filter(is_name)
         .ok_or_else(|| arn.violation("be the ARN of a bucket"))?;
-    Ok(request.look_up("weir.aws.destinations", name).unwrap_or_else(|| format!("s3://{name}")))
+    Ok(request.look_up("weir.aws.destinations", name)?.unwrap_or_else(|| format!("s3://{name}")))
 }
 
 /// Sets the members of `new` in `old`. With `levels` above 1, objects are merged too.

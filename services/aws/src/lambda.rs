@@ -133,7 +133,7 @@ fn translate(request: &Request, arguments: &Value) -> Result<Settings> {
     settings.set(
         "credentials",
         &request
-            .look_up("weir.aws.roles", function.split(':').next().unwrap_or_default())
+            .look_up("weir.aws.roles", function.split(':').next().unwrap_or_default())?
             .unwrap_or_default(),
     );
     settings.set("event.source", source);

@@ -14,6 +14,7 @@ mod kinesis;
 mod lambda;
 mod listener;
 mod msk;
+mod names;
 mod operation_log;
 mod request;
 mod scaling;

@@ -120,14 +120,6 @@ impl Request {
         Ok(results.into_iter().try_for_each(|(_, result)| result)?)
     }
 
-    /// The value in a setting that lists `NAME=VALUE`.
-    pub(crate) fn look_up(&self, setting: &str, name: &str) -> Option<String> {
-        let layers = self.user.store.layers(&self.image()).of(setting);
-        let lists = layers.iter().filter_map(|layer| layer.value.as_deref());
-        let mut entries = lists.flat_map(|list| list.split(',')).filter_map(|entry| entry.split_once('='));
-        entries.find(|(own, _)| own.trim() == name).map(|(_, value)| value.trim().to_owned())
-    }
-
     pub(crate) fn segments(&self) -> Vec<Cow<'_, str>> {
         self.head
             .uri

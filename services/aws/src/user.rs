@@ -38,6 +38,11 @@ impl User {
             self.principal,
             operation.name()
         );
+        self.audit_refusal(operation, resource);
+        Kind::Denied.fail(message)
+    }
+
+    pub(crate) fn audit_refusal(&self, operation: Operation, resource: String) {
         if let Some(log) = &self.store.audit_log {
             log.service_refusal(
                 (&self.listener, &self.operation),
@@ -47,7 +52,6 @@ impl User {
                 resource,
             );
         }
-        Kind::Denied.fail(message)
     }
 
     pub(crate) fn check_cluster(&self, operation: Operation) -> Result<()> {

@@ -43,7 +43,7 @@ pub(super) fn translate(request: &Request, product: &str, config: Input<'_>) -> 
     settings.set("interval", &format!("{}s", hints.get("IntervalInSeconds").number(0..=900)?.max(1)));
     settings.set("batch.bytes", &(hints.get("SizeInMBs").number(1..=128)? << 20));
     let role = config.get("RoleARN").given().unwrap_or(bucket.get("RoleARN")).text(1..=512)?;
-    settings.set("credentials", &request.look_up("weir.aws.roles", last_part(role)).unwrap_or_default());
+    settings.set("credentials", &request.look_up("weir.aws.roles", last_part(role))?.unwrap_or_default());
     Ok(settings)
 }
 
@@ -59,7 +59,7 @@ fn url_of(request: &Request, arn: Input<'_>) -> Result<String> {
             arn.name
         ))
     };
-    request.look_up("weir.aws.destinations", name).ok_or_else(missing)
+    request.look_up("weir.aws.destinations", name)?.ok_or_else(missing)
 }
 
 /// A list of names and values as an object.
