@@ -19,7 +19,7 @@ const ALLOWED: &[(&str, usize)] = &[
     ("storage/cloud", 29),
 ];
 
-/// Also counts aliases of `String`, which would hide such results.
+/// Also counts aliases of `String`, which would hide such results. The associated type `Value` of a trait is no error.
 fn count(code: &str) -> usize {
     let code: String = code.replace("->", "").split_whitespace().collect();
     let has_string_error = |rest: &&str| {
@@ -31,7 +31,7 @@ fn count(code: &str) -> usize {
         end.is_some_and(|end| rest[..end].trim_end_matches(',').ends_with(",String"))
     };
     let results = code.match_indices("Result<").map(|(at, start)| &code[at + start.len()..]);
-    results.filter(has_string_error).count() + code.matches("=String;").count()
+    results.filter(has_string_error).count() + code.replace("{typeValue=String;", "").matches("=String;").count()
 }
 
 #[test]
