@@ -145,6 +145,16 @@ pub trait Decoder: Send + Sync {
         None
     }
 
+    /// Gives the fields of a key the types of `column.types`.
+    fn apply_declarations(&self, _: &mut Row<'_>) -> Result<(), RowError> {
+        Ok(())
+    }
+
+    /// The value before the expression. None if records can become several rows, or go to several tables.
+    fn unfiltered<'a>(&'a self, _: &'a Record) -> Option<Row<'a>> {
+        None
+    }
+
     /// Whether a jq expression filters or changes values, so that a destination must not copy their bytes.
     fn has_expression(&self) -> bool {
         false
@@ -165,6 +175,8 @@ pub struct Batch {
     pub stops_at_rejection: bool,
     /// The table, index or prefix gets only some batches of the task, so their numbers and offsets have gaps.
     pub is_sparse: bool,
+    /// Changes with each reset to the earliest records. Stored positions of another history must not hold changes back.
+    pub history: u64,
 }
 
 impl Batch {

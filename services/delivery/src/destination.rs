@@ -38,6 +38,11 @@ pub trait Destination: Send {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Fails with `Failure::Behind` if batches before `next` are lost. The runner calls it while it has no records.
+    fn check<'a>(&'a mut self, _next: &'a Plan) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Work between batches, such as compaction. The runner calls it about once a minute.
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(std::future::ready(Ok(())))
@@ -79,6 +84,17 @@ pub struct Rejection {
     /// In `Batch::records`.
     pub index: usize,
     pub reason: String,
+}
+
+impl Rejection {
+    /// For a sparse batch whose table is missing and cannot be created. A failure would stop the other tables.
+    pub fn of_all(batch: &Batch, reason: &str) -> Vec<Rejection> {
+        let count = if batch.stops_at_rejection { 1 } else { usize::MAX };
+        (0..batch.records.len())
+            .take(count)
+            .map(|index| Rejection { index, reason: reason.to_owned() })
+            .collect()
+    }
 }
 
 /// Why a batch was not written completely. The runner repeats it without end. The texts contain no secrets.

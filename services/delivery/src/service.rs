@@ -20,6 +20,7 @@ mod messages;
 mod metrics;
 mod permissions;
 mod placement;
+mod refusal;
 mod schema_sources;
 mod worker;
 

@@ -1,6 +1,7 @@
 //! What a node or a command does with a delivery: run a task, reset it, send dead letters again, and try it out.
 
 mod aggregates;
+mod alignment;
 mod arrangement;
 mod feed;
 mod journal;
@@ -8,6 +9,7 @@ mod lanes;
 mod ledger;
 pub(crate) mod letters;
 mod memory;
+mod outdated_letters;
 mod pattern;
 mod pending;
 mod preview;

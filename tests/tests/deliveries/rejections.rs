@@ -35,6 +35,9 @@ fn a_new_upsert_stops_at_a_record_until_it_is_skipped() {
     await_description(&cli, "the letter waits", |it| {
         it["waiting_dead_letters"] == 1 && it["problems"][0].is_string()
     });
+    let changed = cli.run("delivery alter d --dead-letter-topic other");
+    assert!(changed.err.contains("d.dead-letters (1) are no longer counted"), "{changed:?}");
+    cli.run("delivery alter d --unset dead.letter.topic").out();
     cli.run("delivery dismiss d").out();
     assert!(node.committed_offset("weir.delivery.d.resend") > Some(0));
     await_description(&cli, "no problem remains", |it| {

@@ -81,6 +81,7 @@ fn a_team_cannot_use_the_topics_deliveries_or_destinations_of_another_and_refusa
         &format!("delivery create alice --topic bob --to {}", lake.url()),
         "lacks Read",
     );
+    WAIT.until("the destination is in the log", || refusals(&format!("DESTINATION:{of_bob}")) == 1);
     WAIT.until("the topic is in the log", || refusals("TOPIC:bob") == 1);
     assert_eq!(refusals("weir.delivery.bob"), 0, "a list only filters");
     await_failure(&cluster, "alice", "delivery pause bob", "lacks DescribeConfigs");

@@ -131,12 +131,24 @@ async fn define(
         change,
         &format!("run `weir delivery reset {name} --from earliest`"),
     ));
-    if let (Some(before), Ok(after)) = (&stored.before, &after)
-        && before.owner != after.owner
-    {
-        output.note(format!("the owner is now {} instead of {}", after.owner, before.owner));
+    if let (Some(before), Ok(after)) = (&stored.before, &after) {
+        note_side_effects(&mut output, before, after);
     }
     Ok(output)
+}
+
+fn note_side_effects(output: &mut Output, before: &Description, after: &Description) {
+    if before.owner != after.owner {
+        output.note(format!("the owner is now {} instead of {}", after.owner, before.owner));
+    }
+    let letters = before.dead_letter_topic();
+    let has_other_topic = !["", before.source()].contains(&after.setting("topic"));
+    if before.waiting_dead_letters > 0 && (letters != after.dead_letter_topic() || has_other_topic) {
+        output.note(format!(
+            "the dead letters in {letters} ({}) are no longer counted or sent again; to resend them, undo this change",
+            before.waiting_dead_letters
+        ));
+    }
 }
 
 async fn reset(

@@ -274,7 +274,7 @@ fn decide(name: &str, present: Option<&Description>, change: &Change) -> Result<
     })
 }
 
-/// The new value of `skip`.
+/// The new value of `skip`. A position is listed once for each request, because a new topic uses it again.
 fn decide_skip(present: &Description, positions: &[String]) -> Result<String, AdminError> {
     let stopped: Vec<String> = present.stopped_records.iter().map(|it| it.position()).collect();
     let unknown = positions.iter().find(|it| !stopped.contains(it));
@@ -288,10 +288,7 @@ fn decide_skip(present: &Description, positions: &[String]) -> Result<String, Ad
         .with_advice(&format!("; see `weir delivery describe {name}`")));
     }
     let mut all: Vec<&str> = positions.iter().map(String::as_str).collect();
-    let former = present
-        .setting(SKIP)
-        .split(',')
-        .filter(|it| !it.is_empty() && !positions.iter().any(|new| new == it));
+    let former = present.setting(SKIP).split(',').filter(|it| !it.is_empty());
     all.extend(former.take(FORMER_SKIPS_MAX));
     Ok(all.join(","))
 }

@@ -47,13 +47,14 @@ impl Policy {
         self.stops && waited >= self.retry_time
     }
 
-    /// Whether the next rejection of a waiting record makes it a dead letter.
-    pub(crate) fn skips(&self, position: (&str, i32, i64), waited: Duration) -> bool {
-        let is_listed = self
-            .skipped
-            .iter()
-            .any(|(topic, partition, offset)| (topic.as_str(), *partition, *offset) == position);
-        is_listed || !self.stops && waited >= self.retry_time
+    /// Whether the next rejection of a record that has waited this long makes it a dead letter.
+    pub(crate) fn gives_up(&self, waited: Duration) -> bool {
+        !self.stops && waited >= self.retry_time
+    }
+
+    /// How often `skip` has this position.
+    pub(crate) fn skips(&self, topic: &str, partition: i32, offset: i64) -> usize {
+        self.skipped.iter().filter(|it| it.0 == topic && it.1 == partition && it.2 == offset).count()
     }
 }
 

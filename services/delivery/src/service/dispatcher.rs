@@ -82,6 +82,13 @@ fn is_worker(cx: &Context, is_inter_broker: bool) -> bool {
     is_inter_broker && cx.relayed_by().is_none() && cx.allowed(Operation::ClusterAction, Resource::CLUSTER)
 }
 
+/// For a call that a worker sends as the owner.
+fn check_relayed(cx: &Context) -> Result<(), Refusal> {
+    cx.relayed_by()
+        .map(|_| ())
+        .ok_or_else(|| Refusal::Forbidden("only workers may send this call".to_owned()))
+}
+
 /// The former owner may still control the delivery and its destination, so a user must lend permissions on purpose.
 fn check_owner_stays(present: &Delivery, next: &Delivery) -> Result<(), Refusal> {
     let [former, owner] = [present, next].map(|it| it.value(OWNER));
@@ -153,6 +160,11 @@ impl Dispatcher {
                     permissions::missing(&call.0, exists, |operation, it| cx.allowed(operation, it), audit),
                 )
             }
+            Received::Audit(call) => {
+                check_relayed(cx)?;
+                self.log_refusal(cx, RUN, Operation::Write, call.resource.clone());
+                reply(call, ())
+            }
             Received::Registry(call) => reply(call, self.read_registry(cx, &call.path).await?),
         })
     }
@@ -178,9 +190,12 @@ impl Dispatcher {
 impl Dispatcher {
     /// The broker logs no refusal of DescribeCluster, which carries the calls.
     fn audit(&self, cx: &Context, call: &str, operation: Operation, resource: Resource<'_>) {
+        self.log_refusal(cx, call, operation, format!("{}:{}", resource.resource_type.name(), resource.name));
+    }
+
+    fn log_refusal(&self, cx: &Context, call: &str, operation: Operation, resource: String) {
         if let Some(log) = &self.context.audit_log {
             let listener: &str = &cx.listener().name;
-            let resource = format!("{}:{}", resource.resource_type.name(), resource.name);
             log.service_refusal((listener, call), &cx.principal, cx.client_ip(), operation, resource);
         }
     }
@@ -392,9 +407,7 @@ impl Dispatcher {
 
     /// Only a node can open a connection for an owner, so no client reaches a registry that has no port.
     async fn read_registry(&self, cx: &Context, path: &str) -> Result<(u16, String), Refusal> {
-        if cx.relayed_by().is_none() {
-            return Err(Refusal::Forbidden("only workers may send this call".to_owned()));
-        }
+        check_relayed(cx)?;
         let request = Request::get(path).body(Bytes::new());
         let request = request.map_err(|_| Refusal::Invalid("the path is invalid".to_owned()))?;
         let response = (self.context.registry)((*cx.principal).clone(), cx.client_ip(), request).await;

@@ -14,7 +14,8 @@ use wire::Principal;
 use wire::client::AwsCredentialSource;
 
 use super::grant::{Grant, GrantError};
-use super::messages::{Check, Needs, Stored};
+use super::messages::{Audit, Check, Needs, Stored};
+use super::refusal::refused_resource;
 use super::schema_sources;
 use crate::allowed::{AllowError, AllowedDestinations, for_user};
 use crate::definition::{CREDENTIALS, Definition};
@@ -82,7 +83,7 @@ pub(super) enum LaunchError {
     Panicked,
 }
 
-/// A delivery that can start. Preparing it contacts neither a broker nor the destination.
+/// A delivery that can start. Preparing it does not contact the destination.
 pub(super) struct Launch {
     pub(super) access: Access,
     pub(super) task: Task,
@@ -108,6 +109,23 @@ impl Launch {
     ) -> Result<Launch, LaunchError> {
         let owner = Principal::parse(stored.value(OWNER)).zip(stored.value(OWNER_ADDRESS).parse().ok());
         let (principal, address) = owner.ok_or(LaunchError::NoOwner)?;
+        let owner = (equipment.connect)(principal.clone(), address)?;
+        let result = Box::pin(Launch::open(equipment, stored, allowed, principal, owner.clone())).await;
+        let refused = result.as_ref().err().and_then(refused_resource);
+        if let Some(resource) = refused {
+            // The dispatcher of an earlier release does not know the call.
+            let _ = admin::deliveries::call(&owner, &Audit { resource }).await;
+        }
+        result
+    }
+
+    async fn open(
+        equipment: &Arc<Equipment>,
+        stored: &Stored,
+        allowed: &[String],
+        principal: Principal,
+        owner: Client,
+    ) -> Result<Launch, LaunchError> {
         let mut settings = stored.settings.clone();
         settings.retain(|name, _| !STATE.contains(&name.as_str()));
         let mut definition = Definition::parse(&stored.name, &settings)?;
@@ -123,7 +141,6 @@ impl Launch {
                 (grant.allowed(&allowed)?, Some((name, grant)))
             }
         };
-        let owner = (equipment.connect)(principal.clone(), address)?;
         let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
         let context = context(equipment, &stored.name, allowed, grant.as_ref().map(|(_, grant)| grant));
         let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {

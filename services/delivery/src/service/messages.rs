@@ -34,6 +34,8 @@ admin::calls! {
     pub(super) Tried { id: u64, result: Result<Trial, TrialFailure> } -> Result<(), Refusal>;
     /// Returns the permissions that the caller lacks.
     pub(super) Check(Needs) -> Result<Vec<String>, Refusal>;
+    /// Adds to the audit log that the caller may not use a destination or credentials.
+    pub(super) Audit { resource: String } -> Result<(), Refusal>;
     /// Reads from the built-in schema registry as the caller. Returns the HTTP status and the body.
     pub(super) Registry { path: String } -> Result<(u16, String), Refusal>;
 }
@@ -46,6 +48,7 @@ pub(super) enum Received {
     Poll(Poll),
     Tried(Tried),
     Check(Check),
+    Audit(Audit),
     Registry(Registry),
 }
 

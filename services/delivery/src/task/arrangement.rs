@@ -111,7 +111,7 @@ impl Arrangement {
         if rules.routes().is_some() {
             arrangement.known_tables =
                 rules.known_tables.for_settings(&rules.task.definition.output_text_with(None));
-        } else if !rules.expands() && !pending.has_failures() {
+        } else if !rules.expands() && !pending.has_failures() && pending.missing_rows.is_empty() {
             return Arrangement { count: pending.records.len(), ..arrangement };
         }
         // The only table also gets an empty batch, because it counts them.
@@ -165,6 +165,13 @@ impl Arrangement {
             return Vec::new();
         }
         let expanded = if rules.expands() { rules.decoder.expand(record) } else { Ok(None) };
+        let missing = pending.missing_rows.get(&(record.partition, record.offset));
+        let expanded = expanded.and_then(|rows| match missing.map(|it| it.total) {
+            Some(total) if rows.as_ref().map(Vec::len) != Some(total) => Err(RowError(format!(
+                "some of the record's {total} rows are stored, so jq must still have {total} outputs"
+            ))),
+            _ => Ok(rows),
+        });
         let mut rows = match expanded {
             Ok(None) => return vec![record.clone()],
             Ok(Some(rows)) => rows,
@@ -173,10 +180,10 @@ impl Arrangement {
                 Vec::new()
             }
         };
-        if let Some(missing) = pending.missing_rows.get(&(record.partition, record.offset)) {
+        self.row_counts.insert(self.count, rows.len());
+        if let Some(missing) = missing {
             rows.retain(|it| it.row.is_some_and(|row| missing.contains(row)));
         }
-        self.row_counts.insert(self.count, rows.len());
         self.row_bytes += rows.iter().map(size_bytes).sum::<usize>();
         rows
     }
@@ -243,7 +250,7 @@ impl Arrangement {
         for (index, (reason, rows)) in self.rejected {
             let Record { partition, offset, .. } = pending.records[index];
             let rows = match self.row_counts.get(&index) {
-                Some(count) if rows.len() < *count => Some(RowSet::new(rows)),
+                Some(count) if rows.len() < *count => Some(RowSet::new(rows, *count)),
                 _ => pending.missing_rows.get(&(partition, offset)).cloned(),
             };
             all.insert(index, Rejected { reason, rows });

@@ -87,6 +87,9 @@ pub(super) struct Header {
     pub(super) mostly_rejected: Option<MostlyRejected>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) tables: KnownTables,
+    /// See `Batch::history`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) history: u64,
 }
 
 impl Header {
@@ -114,6 +117,8 @@ impl Header {
 /// A batch of which most records became dead letters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MostlyRejected {
+    /// That of the definition. A resend or a dismissal in a later one ends the problem.
+    pub(super) version: u64,
     pub(super) rejected: usize,
     pub(super) records: usize,
     /// That of the first one.
@@ -127,6 +132,8 @@ pub(super) struct Stop {
     pub(super) reason: String,
     /// A further rejection makes it a dead letter.
     pub(super) is_skipped: bool,
+    /// How often `skip` had this position before the stop, for example for a former topic with this name.
+    pub(super) former_skips: usize,
 }
 
 /// Two such reasons fit the metadata of an offset beside the largest header.
@@ -182,6 +189,7 @@ pub fn restored_metadata(saved: &str, delivery_id: Uuid, topic_ids: (Uuid, Uuid)
         plan: None,
         staged: None,
         is_sealed: false,
+        mostly_rejected: None,
         ..saved
     });
     serde_json::to_string(&Metadata { header, ..Metadata::default() }).expect("it has no maps")
@@ -319,8 +327,8 @@ mod tests {
         let mut progress = planned();
         let reason = short_reason(&"\"".repeat(5000));
         progress.header.mostly_rejected =
-            Some(MostlyRejected { rejected: 2, records: 2, reason: reason.clone() });
-        progress.stops.insert(0, Stop { since_ms: 0, reason, is_skipped: false });
+            Some(MostlyRejected { version: 0, rejected: 2, records: 2, reason: reason.clone() });
+        progress.stops.insert(0, Stop { since_ms: 0, reason, is_skipped: false, former_skips: 0 });
         (0..1000).for_each(|number| _ = progress.header.tables.admit(&[number.to_string()], 400));
         assert!(text(&progress).len() < 4096 - 500, "{}", text(&progress).len());
     }

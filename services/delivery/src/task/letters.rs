@@ -158,11 +158,20 @@ pub(super) fn weight(letter: &Record) -> usize {
     if matches!(values_of(letter), Some([.., "true"])) { 1 << 30 } else { size_bytes(letter) }
 }
 
-/// The topic of a letter's record. None if the letter is not one of this delivery.
+/// The topic of a letter's record. None if the letter is not one of this delivery. A pattern may no longer match it.
 pub(super) fn topic_of<'a>(of: &Definition, letter: &'a Record) -> Option<&'a str> {
     let [name, _, topic, ..] = values_of(letter)?;
-    (name == of.name && metadata::topic_name::check(topic).is_ok() && of.selection.matches(topic))
+    (name == of.name && metadata::topic_name::check(topic).is_ok() && (of.has_pattern() || topic == of.topic))
         .then_some(topic)
+}
+
+pub(super) fn origin_of(letter: &Record) -> Option<Origin> {
+    let [.., topic_id, partition, offset, _, _] = values_of(letter)?;
+    Some(Origin {
+        topic_id: topic_id.parse().ok()?,
+        partition: partition.parse().ok().filter(|index| *index >= 0)?,
+        offset: offset.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
+    })
 }
 
 fn take_rows(letter: &mut Record) -> Option<RowSet> {
@@ -187,13 +196,8 @@ pub(super) async fn restore(
     mut letter: Record,
 ) -> Result<Restored, TaskError> {
     let Some(topic) = topic_of(of, &letter).map(str::to_owned) else { return Ok(Restored::Foreign) };
-    let parse = |[.., topic_id, partition, offset, timestamp, truncated]: [&str; 8]| {
-        let origin = Origin {
-            topic_id: topic_id.parse().ok()?,
-            partition: partition.parse().ok().filter(|index| *index >= 0)?,
-            offset: offset.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
-        };
-        Some((origin, timestamp.parse().ok()?, truncated == "true"))
+    let parse = |[.., timestamp, truncated]: [&str; 8]| {
+        Some((origin_of(&letter)?, timestamp.parse().ok()?, truncated == "true"))
     };
     let Some((origin, timestamp_ms, is_truncated)) = values_of(&letter).and_then(parse) else {
         return Ok(Restored::Foreign);
@@ -204,10 +208,7 @@ pub(super) async fn restore(
     if !is_truncated {
         return Ok(Restored::Record(Record { timestamp_ms, ..letter }, rows));
     }
-    if of.has_pattern() && !topics::select(kafka, &of.selection).await?.contains_key(&topic) {
-        return Ok(Restored::Deleted(origin));
-    }
-    let (topic_id, partitions) = describe(kafka, &topic).await?;
+    let (topic_id, partitions) = topics::find(kafka, &topic).await?.unwrap_or_default();
     if topic_id != origin.topic_id || origin.partition >= partitions {
         return Ok(Restored::Deleted(origin));
     }

@@ -18,6 +18,17 @@ fn place_of(record: &Record) -> Place {
     (record.partition, record.offset, record.part())
 }
 
+/// The greatest comes first. It has the order, the timestamp, whether it is not a move, and the partition.
+pub(super) type Rank = Reverse<(Option<i64>, i64, bool, i32)>;
+
+pub(super) fn rank(changes: &Changes, decoder: &dyn Decoder, record: &Record) -> Rank {
+    let ordered = changes.ordered(decoder, record).ok();
+    // The two records of a changed key have the same position, and the second needs the first.
+    let is_move = matches!(ordered, Some((Change::Move { .. }, _)));
+    let order = ordered.and_then(|(_, position)| position.order);
+    Reverse((order, record.timestamp_ms, !is_move, record.partition))
+}
+
 struct Transformed {
     /// Dead letters have the record of the topic, so that a resend transforms it.
     original: Record,
@@ -104,13 +115,7 @@ impl Pending {
         if std::mem::replace(&mut self.is_merged, true) || self.ends.len() < 2 {
             return;
         }
-        let rank = |record: &Record| {
-            let ordered = changes.ordered(decoder, record).ok();
-            // The two records of a changed key have the same position, and the second needs the first.
-            let is_move = matches!(ordered, Some((Change::Move { .. }, _)));
-            let order = ordered.and_then(|(_, position)| position.order);
-            Reverse((order, record.timestamp_ms, !is_move, record.partition))
-        };
+        let rank = |record: &Record| rank(changes, decoder, record);
         let mut queues: BTreeMap<i32, VecDeque<Record>> = BTreeMap::new();
         for record in self.records.drain(..) {
             queues.entry(record.partition).or_default().push_back(record);

@@ -196,6 +196,7 @@ impl DryRun {
             decoder: Box::new(decoder.clone()),
             stops_at_rejection: false,
             is_sparse: task.splits_batches(),
+            history: 0,
         });
         for part in &mut parts {
             self.try_part(part).await;
@@ -237,10 +238,16 @@ impl DryRun {
     }
 
     async fn forecast(&mut self, part: &Part) -> Result<Forecast, Failure> {
-        if self.task.routes.is_some() {
-            self.destination = tables::open(&self.task, &part.batch.plan.topic, &part.fields)?;
+        if self.task.routes.is_none() {
+            return self.destination.preview(&part.batch).await;
         }
-        self.destination.preview(&part.batch).await
+        let mut destination = tables::open(&self.task, &part.batch.plan.topic, &part.fields)?;
+        let forecast = destination.preview(&part.batch).await?;
+        // A wrong name in a record must not fail the test.
+        if forecast.rejections.len() < part.batch.records.len() {
+            self.destination = destination;
+        }
+        Ok(forecast)
     }
 
     /// For a row that the destination has not rejected.

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use client::consumer::{Connections, Positions};
+use wire::client::EARLIEST;
 
 use super::TaskError;
 use super::journal::Journal;
 use super::lanes::{Lanes, Scope};
 use super::ledger::{Header, Input, Progress};
+use super::outdated_letters::OutdatedLetters;
 use super::source::offsets_of_topics;
 use super::topics::{self, Selected};
 use crate::definition::Definition;
@@ -28,11 +30,25 @@ pub async fn reset_at(
     selected.retain(|_, topic| topic.is_readable);
     check_topics(definition, &selected)?;
     let mut by_task: BTreeMap<u32, Vec<(Input, Positions)>> = BTreeMap::new();
+    let mut letters = OutdatedLetters { kafka, definition, starts: BTreeMap::new() };
+    let is_new_history =
+        definition.is_keyed() && definition.from == EARLIEST && definition.from_group.is_none();
     for (topic, offsets) in starts(kafka, definition, &selected).await? {
         let input = Input::records(definition, &topic);
         let Selected { id, partitions, .. } = selected[&topic];
-        let header =
-            Header { version: version.unwrap_or(0), ..Header::new(kafka, input.tasks, id, partitions) };
+        let former = Lanes::read(kafka, &input, Scope::Overview).await?;
+        former.check_version(version.unwrap_or(u64::MAX))?;
+        // Without offsets, all letters of the topic are from a deleted delivery with this name.
+        let is_new = !former.has_any();
+        letters
+            .starts
+            .extend(offsets.iter().map(|(index, start)| ((id, *index), if is_new { 0 } else { *start })));
+        let mut header = Header::new(kafka, input.tasks, id, partitions);
+        header.version = version.unwrap_or(0);
+        header.history = match is_new_history {
+            true => kafka.host.entropy().u64(),
+            false => former.progress(0).map_or(0, |it| it.header.history),
+        };
         let all = Progress { header, offsets, ..Progress::default() };
         for lane in 0..all.header.lane_count() {
             by_task
@@ -41,6 +57,10 @@ pub async fn reset_at(
                 .push((input.clone(), all.positions_of(lane, &topic)));
         }
     }
+    // A reset must not need the permissions for a resend.
+    Box::pin(letters.dismiss())
+        .await
+        .or_else(|error| if error.needs_action() { Ok(()) } else { Err(error) })?;
     for (task, lanes) in by_task {
         let session = Journal::new(kafka, &definition.group(), task).open().await?;
         let mut positions = Positions::new();

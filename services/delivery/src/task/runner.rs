@@ -83,6 +83,8 @@ pub(super) struct Runner {
     /// The number of records in the last batch.
     closed_records: usize,
     check_at: Instant,
+    /// When an idle runner checks that the destination still has its batches.
+    verify_at: Instant,
     maintain_at: Instant,
     refresh_at: Instant,
 }
@@ -126,6 +128,7 @@ impl Runner {
             closed_at: now,
             closed_records: 0,
             check_at: now,
+            verify_at: now + CHECK_INTERVAL,
             maintain_at: now + MAINTENANCE_INTERVAL,
             refresh_at: now,
         }
@@ -204,7 +207,10 @@ impl Runner {
 
     async fn deliver_batch(&mut self, source: &mut Source, goal: Goal) -> Result<(), TaskError> {
         let mut room = self.task.memory.room();
-        let collected = self.collect(source, &mut room, goal).boxed().await?;
+        let mut collected = self.collect(source, &mut room, goal).boxed().await?;
+        if goal == Goal::Interval {
+            collected = self.align(source, collected).boxed().await?;
+        }
         self.write(collected).boxed().await
     }
 

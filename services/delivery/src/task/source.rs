@@ -20,6 +20,7 @@ use crate::definition::Definition;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The batches of one partition keep the whole response in memory.
 const HELD_FETCH_BYTES_MIN: usize = 128 << 10;
+const STEP_FETCH_WAIT: Duration = Duration::from_millis(5);
 const CROWDED_WAIT: Duration = Duration::from_millis(3);
 const CROWDED_DELAY_MAX: Duration = Duration::from_millis(250);
 /// A revoked partition first finishes its call, which may take 15 minutes.
@@ -130,6 +131,16 @@ impl Source {
         Source::with(Feed::Own(Box::new(consumer)), kafka, topic, topic_id)
     }
 
+    /// For short reads of stored records. A partition that is assigned again does not wait for a long fetch.
+    pub(super) fn in_steps(kafka: &Connections, topic: &str, topic_id: Uuid, step_bytes: usize) -> Source {
+        let options = ConsumerOptions {
+            partition_bytes_max: step_bytes,
+            fetch_wait_max: STEP_FETCH_WAIT,
+            ..options(0)
+        };
+        Source::with(Feed::Own(Box::new(Consumer::new(kafka.clone(), options))), kafka, topic, topic_id)
+    }
+
     /// For a topic that shares its consumer with others.
     pub(super) fn of_tap(tap: Tap, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
         Source::with(Feed::Shared(tap), kafka, topic, topic_id)
@@ -194,6 +205,10 @@ impl Source {
         self.positions.remove(&partition);
         self.failing.remove(&partition);
         self.blocked.remove(&partition);
+    }
+
+    pub(super) fn positions(&self) -> &BTreeMap<i32, i64> {
+        &self.positions
     }
 
     pub(super) fn is_assigned(&self, partition: i32) -> bool {

@@ -1,11 +1,13 @@
 //! The open destinations of one topic: usually one, or one for each table that its fields name.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::TaskError;
 use super::shared::Shared;
 use crate::batch::{Batch, Plan, Record};
 use crate::destination::{Destination, Failure, Rejection};
@@ -27,13 +29,14 @@ struct Table {
     /// The rounds of maintenance since the last batch.
     idle_rounds: u64,
     maintenance_error: Option<Failure>,
+    check_error: Option<Failure>,
     /// A table that a field has named needs it to stay open.
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Table {
     fn new(destination: Box<dyn Destination>) -> Table {
-        Table { destination, idle_rounds: 0, maintenance_error: None, permit: None }
+        Table { destination, idle_rounds: 0, maintenance_error: None, check_error: None, permit: None }
     }
 }
 
@@ -82,7 +85,19 @@ impl Tables {
         if let Some(table) = self.open.values_mut().next() {
             return table.destination.write_errors(plan, errors).await;
         }
-        open(&self.task, &self.topic, &[])?.write_errors(plan, errors).await
+        open(&self.task, &self.task.definition.topic, &[])?.write_errors(plan, errors).await
+    }
+
+    /// See `Destination::check`. It is for a topic with one table.
+    pub(super) async fn check(&mut self, next: Plan) -> Result<(), Failure> {
+        let next = self.task.routes.as_ref().map(|routes| routes.plan_for(&next, &[])).unwrap_or(next);
+        let table = match self.open.entry(Fields::new()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(Table::new(open(&self.task, &self.topic, &[])?)),
+        };
+        let result = self.task.in_turn(table.destination.check(&next)).await;
+        table.check_error = result.clone().err().filter(|it| matches!(it, Failure::Refused(_)));
+        result
     }
 
     /// Returns the first error of the tables' latest maintenance.
@@ -93,7 +108,9 @@ impl Tables {
             }
             table.idle_rounds += 1;
         }
-        self.open.values().find_map(|table| table.maintenance_error.clone())
+        self.open
+            .values()
+            .find_map(|table| table.check_error.clone().or_else(|| table.maintenance_error.clone()))
     }
 }
 
@@ -111,7 +128,14 @@ async fn write_part(
     };
     let result =
         table.destination.write(&part.batch).await.map(|rejections| part.rejections = Some(rejections));
+    let label =
+        || task.routes.as_ref().filter(|_| !fields.is_empty())?.label(&part.batch.plan.topic, &fields);
+    let result = result.map_err(|failure| match label() {
+        Some(name) => TaskError::from(failure).after(&format!("table {name}")).into(),
+        None => failure,
+    });
     table.idle_rounds = 0;
+    table.check_error = None;
     if !fields.is_empty() && table.permit.is_none() {
         table.permit = Arc::clone(&task.open_tables).try_acquire_owned().ok();
     }

@@ -23,13 +23,18 @@ pub(crate) const OF_TRANSFORM: [(&str, &str); 4] = [
 
 /// The id and the number of partitions.
 pub(crate) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
+    find(kafka, name).await?.ok_or_else(|| TaskError::Stopped(format!("the topic {name} does not exist")))
+}
+
+/// Like `describe`. None if the topic does not exist.
+pub(super) async fn find(kafka: &Connections, name: &str) -> Result<Option<(Uuid, i32)>, TaskError> {
     let response = kafka.cluster.refresh(Some(&[name.into()])).await?;
     let topic = response.topics.first().ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
     if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-        return Err(TaskError::Stopped(format!("the topic {name} does not exist")));
+        return Ok(None);
     }
     ClusterError::check(|| format!("topic {name}"), topic.error_code, None)?;
-    Ok((topic.topic_id, topic.partitions.len() as i32))
+    Ok(Some((topic.topic_id, topic.partitions.len() as i32)))
 }
 
 /// How many topics a pattern may select.

@@ -232,6 +232,16 @@ impl Node {
             .unwrap();
     }
 
+    /// Sets the offset of a group in partition 0.
+    pub(crate) async fn commit(&self, group: &str, topic: &str, offset: i64) {
+        let topic_id = self.admin.topic(topic).await.unwrap().topic_id;
+        let offset = wire::client::CommittedOffset { offset, leader_epoch: -1, metadata: "".into() };
+        let offsets = [((topic.into(), 0), offset)].into();
+        client::consumer::commit_before_joining(&self.kafka(), &group.into(), topic_id, &offsets)
+            .await
+            .unwrap();
+    }
+
     /// Writes to partition 0, without a transaction.
     pub(crate) async fn append<V: AsRef<[u8]>>(&self, topic: &str, values: &[V]) {
         let kafka = self.kafka();

@@ -13,7 +13,7 @@ use wire::client::EARLIEST;
 use super::Runner;
 use crate::task::journal::{CommitError, Session};
 use crate::task::lanes::{Lanes, Scope};
-use crate::task::ledger::{Header, Progress};
+use crate::task::ledger::{Header, Input, Progress};
 use crate::task::source::offsets_at;
 use crate::task::{Step, TaskError};
 
@@ -82,6 +82,12 @@ impl Runner {
         let mut next = self.stored.clone();
         next.header.version = self.task.version;
         next.header.is_sealed = false;
+        if next.header.mostly_rejected.is_some() {
+            let letters =
+                Lanes::read(&self.task.kafka, &Input::letters(&self.task.definition), Scope::Overview).await;
+            let handled_in = letters.ok().and_then(|it| it.progress(0)).map_or(0, |it| it.header.version);
+            next.header.mostly_rejected.take_if(|it| it.version < handled_in);
+        }
         if next == self.stored { self.refresh().await } else { self.commit(next, &[]).await }
     }
 
@@ -123,6 +129,7 @@ impl Runner {
 
     async fn replace_lanes(&mut self, lanes: &Lanes, former: Vec<Progress>) -> Result<(), TaskError> {
         let mut all = self.without_offsets(lanes);
+        all.header.history = self.stored.header.history;
         all.header.tables = self.stored.header.tables.clone();
         for Progress { header, offsets, stops, .. } in former {
             assert!(header.plan.is_none() && header.has_lanes_of(&self.stored.header));

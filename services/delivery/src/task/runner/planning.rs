@@ -105,7 +105,7 @@ impl Runner {
     }
 
     /// Keeps a plan that `next` already has.
-    fn open_plan(&self, next: &mut Progress, digest: u64) -> Plan {
+    pub(super) fn open_plan(&self, next: &mut Progress, digest: u64) -> Plan {
         let time_ms = self.task.kafka.host.clock().wall_ms().max(next.header.time_ms_min);
         let (time_ms, _) = *next.header.plan.get_or_insert((time_ms, digest));
         let plan = Plan {

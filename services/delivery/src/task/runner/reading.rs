@@ -6,10 +6,12 @@ use std::time::Duration;
 use client::consumer::Event;
 use host::Instant;
 use protocol::Uuid;
+use wire::client::LATEST;
 
 use super::{CHECK_INTERVAL, MAINTENANCE_INTERVAL, MEMORY_CHECK_INTERVAL, Runner};
+use crate::task::alignment::Alignment;
 use crate::task::memory::Room;
-use crate::task::source::{Collected, Source};
+use crate::task::source::{Collected, Source, offsets_at};
 use crate::task::{Step, TaskError, describe};
 
 /// Time enough to fetch the records that are already waiting.
@@ -110,6 +112,34 @@ impl Runner {
         Ok(collected)
     }
 
+    /// See `Alignment`. The source loses the partitions whose end moves.
+    pub(super) async fn align(
+        &mut self,
+        source: &mut Source,
+        read: Collected,
+    ) -> Result<Collected, TaskError> {
+        let positions = source.positions().clone();
+        let changes = self.task.changes.as_ref().filter(|it| it.keeps_positions() && positions.len() > 1);
+        let Some(changes) = changes.filter(|_| !read.records.is_empty()) else { return Ok(read) };
+        let ends =
+            offsets_at(&self.task.kafka, &self.input.topic, positions.clone().into_keys(), LATEST).await?;
+        if ends.iter().all(|(partition, end)| positions[partition] >= *end) {
+            return Ok(read);
+        }
+        // The records that have arrived meanwhile get a little room.
+        let bytes_max = self.task.definition.batch_bytes.min(read.bytes + read.bytes / 4);
+        let alignment = Alignment::new(read, &positions, &ends, bytes_max);
+        let steps =
+            Source::in_steps(&self.task.kafka, &self.input.topic, source.topic_id(), alignment.step_bytes());
+        let aligned = self.task.in_turn(Box::pin(alignment.run(steps, changes, &mut self.decoding))).await?;
+        aligned
+            .ends
+            .iter()
+            .filter(|(index, end)| positions[*index] != **end)
+            .for_each(|(index, _)| source.unassign(*index));
+        Ok(aligned)
+    }
+
     /// Returns whether the batch can take more.
     async fn take(
         &mut self,
@@ -158,6 +188,12 @@ impl Runner {
         }
         if goal != Goal::Interval {
             return Ok(self.check_at);
+        }
+        if timing.due.is_none() && self.now() >= self.verify_at {
+            source.rest();
+            self.verify_at =
+                self.now() + if self.input.is_matched { MAINTENANCE_INTERVAL } else { CHECK_INTERVAL / 2 };
+            Box::pin(self.verify()).await?;
         }
         if timing.due.is_none() && self.now() >= self.maintain_at {
             source.rest();

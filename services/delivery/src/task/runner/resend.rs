@@ -4,6 +4,7 @@ use wire::client::LATEST;
 
 use super::Runner;
 use super::reading::Goal;
+use crate::function::transform::Verdict;
 use crate::task::TaskError;
 use crate::task::letters::{self, Restored};
 use crate::task::pending::Pending;
@@ -52,7 +53,14 @@ impl Runner {
             let count = self.enter_first_topic(&pending);
             let mut first = pending.take_first(count);
             self.restore(&mut first).await?;
-            self.write_records(first).await?;
+            if self.task.definition.selection.matches(&self.tables.topic) {
+                self.write_records(first).await?;
+            } else {
+                first.apply_verdicts(|_| {
+                    Verdict::Failed("topic.pattern no longer matches the topic".to_owned())
+                });
+                self.write_batches(first).await?;
+            }
             if pending.records.is_empty() {
                 return Ok(());
             }

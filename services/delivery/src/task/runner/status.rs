@@ -5,12 +5,12 @@ use std::ops::Range;
 use admin::deliveries::{Gap, StoppedRecord};
 use host::Instant;
 
-use super::{LOG_TARGET, MEMORY_CHECK_INTERVAL, Runner, STOPPED_RECORDS_MAX};
+use super::{CHECK_INTERVAL, LOG_TARGET, MEMORY_CHECK_INTERVAL, Runner, STOPPED_RECORDS_MAX};
 use crate::batch::Record;
 use crate::destination::Failure;
 use crate::task::ledger::MostlyRejected;
 use crate::task::source::Source;
-use crate::task::{Step, TaskError};
+use crate::task::{Step, TaskError, topics};
 
 const GAPS_MAX: usize = 100;
 
@@ -25,9 +25,20 @@ impl Runner {
         self.status.send_modify(|status| status.error = error);
     }
 
+    /// Whether a topic of a pattern was deleted. The pattern then drops or replaces this runner.
+    async fn is_topic_gone(&mut self) -> bool {
+        let own_id = self.stored.header.topic_id;
+        let found = topics::find(&self.task.kafka, &self.input.topic).await;
+        found.is_ok_and(|found| found.is_none_or(|(id, _)| own_id != 0 && id.0 != own_id))
+    }
+
     /// Returns the time of the next attempt. Fails if there must be none.
-    fn report(&mut self, error: &TaskError) -> Result<Instant, TaskError> {
+    async fn report(&mut self, error: &TaskError) -> Result<Instant, TaskError> {
         self.running_batch = None;
+        if self.input.is_matched && error.needs_action() && Box::pin(self.is_topic_gone()).await {
+            self.enter(Step::Starting);
+            return Ok(self.now() + CHECK_INTERVAL);
+        }
         if self.status.borrow().error.as_ref() != Some(error) {
             let delivery = &self.task.definition.name;
             let topic = self.input.is_matched.then_some(&self.input.topic);
@@ -49,7 +60,7 @@ impl Runner {
 
     /// Reports an error and waits for the next attempt. Fails if there must be none.
     pub(super) async fn wait_after(&mut self, error: TaskError) -> Result<(), TaskError> {
-        let until = self.report(&error)?;
+        let until = self.report(&error).await?;
         self.task.kafka.host.clock().sleep_until(until).await;
         Ok(())
     }
@@ -62,7 +73,7 @@ impl Runner {
 
     /// Like `wait_after`, but also fails if others need the memory of the records, which are then read again later.
     pub(super) async fn wait_with_records(&mut self, error: TaskError) -> Result<(), TaskError> {
-        let until = self.report(&error)?;
+        let until = self.report(&error).await?;
         while self.now() < until {
             if self.task.memory.is_wanted() {
                 return Err(error);
@@ -91,7 +102,7 @@ impl Runner {
                 offset: self.stored.offsets[partition],
                 reason: stop.reason.clone(),
             });
-        let describe = |MostlyRejected { rejected, records, reason }: &MostlyRejected| {
+        let describe = |MostlyRejected { rejected, records, reason, .. }: &MostlyRejected| {
             format!("{rejected} of {records} records in a batch of topic {topic} were rejected: {reason}")
         };
         self.status.send_modify(|status| {

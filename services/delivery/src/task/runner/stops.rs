@@ -30,6 +30,12 @@ impl Runner {
         )
     }
 
+    fn is_skipped(&self, partition: i32, stop: &Stop) -> bool {
+        let policy = &self.task.definition.policy;
+        let skips = policy.skips(&self.input.topic, partition, self.stored.offsets[&partition]);
+        stop.is_skipped || skips > stop.former_skips || policy.gives_up(self.waited(stop))
+    }
+
     /// `next` has finished the batch before the record.
     pub(super) fn stop_at(&mut self, next: &mut Progress, record: &Record, reason: &str) {
         let Record { partition, offset, .. } = *record;
@@ -49,6 +55,7 @@ impl Runner {
                 since_ms: self.task.kafka.host.clock().wall_ms(),
                 reason: String::new(),
                 is_skipped: false,
+                former_skips: self.task.definition.policy.skips(&self.input.topic, partition, offset),
             }
         });
         stop.reason = short_reason(reason);
@@ -65,8 +72,7 @@ impl Runner {
         let offset = self.stored.offsets[&partition];
         let mut next = self.stored.clone();
         let stop = next.stops.get_mut(&partition).expect("only a stopped partition is retried");
-        stop.is_skipped |=
-            self.task.definition.policy.skips((&self.input.topic, partition, offset), self.waited(stop));
+        stop.is_skipped = self.is_skipped(partition, stop);
         if next != self.stored {
             self.commit(next, &[]).await?;
         }
@@ -87,12 +93,9 @@ impl Runner {
         let definition = &self.task.definition;
         let record = format!("{}:{partition}:{}", self.input.topic, self.stored.offsets[partition]);
         let text = format!("the record {record} was rejected: {}", stop.reason);
-        let is_skipped = definition
-            .policy
-            .skips((&self.input.topic, *partition, self.stored.offsets[partition]), self.waited(stop));
         match definition.policy.has_stopped(self.waited(stop)) {
             // New settings may have repaired it, so it counts only after an attempt with them.
-            _ if !self.retry_at.contains_key(partition) || is_skipped => None,
+            _ if !self.retry_at.contains_key(partition) || self.is_skipped(*partition, stop) => None,
             true => Some(TaskError::Stopped(format!(
                 "{text}; correct the table or the settings, or run `weir delivery skip {}`",
                 definition.name

@@ -74,6 +74,7 @@ impl Runner {
             decoder: Box::new(decoder.clone()),
             stops_at_rejection,
             is_sparse,
+            history: progress.header.history,
         });
         parts.retain(|part| !is_sparse || !part.batch.records.is_empty());
         self.write_parts(&mut parts, is_sparse).await?;
@@ -132,6 +133,25 @@ impl Runner {
         Ok(())
     }
 
+    /// Without it, a loss in the destination would stay unnoticed until the next record.
+    pub(super) async fn verify(&mut self) -> Result<(), TaskError> {
+        if self.stored.header.number == 0 || self.task.splits_batches() {
+            return Ok(());
+        }
+        let next = self.open_plan(&mut self.stored.clone(), 0);
+        match self.tables.check(next).await {
+            Err(Failure::Behind(text, offsets)) => {
+                self.go_back(&offsets).await?;
+                return Err(TaskError::Unavailable(text));
+            }
+            Err(failure @ Failure::Refused(_)) => {
+                self.status.send_modify(|it| it.maintenance_error = Some(failure))
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// A partition that `offsets` lacks was added after them.
     async fn go_back(&mut self, offsets: &BTreeMap<i32, i64>) -> Result<(), TaskError> {
         let mut next = Progress { stops: BTreeMap::new(), ..self.stored.clone() };
@@ -171,7 +191,8 @@ impl Runner {
             next.header.mostly_rejected = None;
         } else if letters.len() * 2 > records && letters.len() > 1 && !self.input.has_letters {
             let reason = short_reason(letters[0].reason);
-            next.header.mostly_rejected = Some(MostlyRejected { rejected: letters.len(), records, reason });
+            next.header.mostly_rejected =
+                Some(MostlyRejected { version: self.task.version, rejected: letters.len(), records, reason });
         }
         self.commit(next, &letters).await?;
         self.note_delivered(records, letters.len());

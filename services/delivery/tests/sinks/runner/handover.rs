@@ -27,6 +27,11 @@ impl Destination for Scripted {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    fn check<'a>(&'a mut self, _: &'a Plan) -> BoxFuture<'a, Result<(), Failure>> {
+        let failure = self.failures.get_mut(self.calls.lock().unwrap().len()).and_then(Option::take);
+        Box::pin(std::future::ready(failure.map_or(Ok(()), Err)))
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         let mut calls = self.calls.lock().unwrap();
         let failure = self.failures.get(calls.len()).cloned().flatten();
@@ -103,4 +108,30 @@ async fn a_destination_can_demand_a_wait_and_earlier_records() {
     assert!(calls[1].2 - calls[0].2 >= wait);
     assert_eq!((calls[3].0.number, &calls[3].0.offsets[&0]), (0, &(1..4)));
     assert_ne!(calls[3].0.delivery_id, calls[0].0.delivery_id);
+}
+
+#[tokio::test]
+async fn an_idle_task_notices_that_the_destination_has_lost_a_batch() {
+    let node = Node::start(1, &[]).await;
+    node.append("t", &lines(0..3)).await;
+    let behind = Failure::Behind("restored".to_owned(), [(0, 1)].into());
+    start(&node, &[], vec![None, Some(behind)]).0.until(|status| status.records == 5).await;
+}
+
+#[tokio::test]
+async fn the_changes_of_a_backlog_have_the_same_order_in_batches_of_any_size() {
+    let node = Node::start(4, &[]).await;
+    // The first changes are all in one partition, and another partition is empty.
+    let partitions: Vec<i32> = (0..900).map(|n| if n < 300 { 2 } else { n * n % 7 % 3 }).collect();
+    node.produce(&partitions.iter().copied().zip((0..).map(row)).collect::<Vec<_>>(), true).await;
+    for bytes in ["20000", "90000"] {
+        let settings =
+            [("defaults", "0.3"), ("mode", "upsert"), ("order.field", "n"), ("batch.bytes", bytes)];
+        task::reset(&node.kafka(), &definition(&settings)).await.unwrap();
+        let (mut running, calls) = start(&node, &settings, Vec::new());
+        running.until(|status| status.records == 900).await;
+        let batches: Vec<_> = calls.lock().unwrap().iter().map(|call| call.1.clone()).collect();
+        assert_eq!(batches.concat(), partitions);
+        assert!((2..20).contains(&batches.len()), "{}", batches.len());
+    }
 }

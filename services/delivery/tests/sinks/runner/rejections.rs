@@ -44,9 +44,12 @@ async fn a_record_has_one_dead_letter_whose_resend_repeats_only_the_rejected_row
     let node = Node::start(1, &[]).await;
     node.append("t", &[MIXED]).await;
     Running::start(node.task(&ROWS)).until(|status| status.waiting_dead_letters == 1).await;
-    node.task(&ROWS).resend().await.unwrap();
+    for expression in [".[]", ".[0]"] {
+        node.task(&[&ROWS[..], &[("jq", expression)]].concat()).resend().await.unwrap();
+        node.letters().await;
+    }
     let letters = node.letters().await;
-    assert_eq!(letters.iter().map(|it| header(it, "weir.rows")).collect::<Vec<_>>(), ["1,3"; 2]);
+    assert_eq!(letters.iter().map(|it| header(it, "weir.rows")).collect::<Vec<_>>(), ["1,3/4"; 3]);
     assert_eq!((letters[0].value.as_deref(), node.lines()), (Some(MIXED.as_bytes()), lines([1, 3])));
     node.task(&[&ROWS[..], &[REPAIR]].concat()).resend().await.unwrap();
     assert_eq!(node.lines(), lines(1..5));
@@ -72,9 +75,35 @@ async fn waiting_letters_and_a_mostly_rejected_batch_survive_a_restart() {
     let status = paused.until(|status| status.waiting_dead_letters == 2 && status.step == Step::Paused).await;
     assert!(status.mostly_rejected.unwrap().starts_with("2 of 3 records"));
     drop(paused);
-    node.task(&[]).dismiss().await.unwrap();
-    node.append("t", &["third", &row(1), &row(2)]).await;
-    let status =
-        Running::start(node.task(&[])).until(|it| it.records == 3 && it.waiting_dead_letters == 1).await;
+    let later = || task::Task { version: 1, ..node.task(&[]) };
+    later().dismiss().await.unwrap();
+    node.append("t", &["third"]).await;
+    let status = Running::start(later()).until(|it| it.records == 1 && it.waiting_dead_letters == 1).await;
     assert_eq!(status.mostly_rejected, None);
+}
+
+#[tokio::test]
+async fn a_skip_from_before_a_stop_does_not_apply_to_it() {
+    let node = Node::start(1, &[]).await;
+    node.append("t", &["bad"]).await;
+    for _ in 0..2 {
+        Running::start(node.task(&[STOP[0], STOP[1], ("skip", "t:0:0")]))
+            .until_error("t:0:0 was rejected")
+            .await;
+    }
+    Running::start(node.task(&[STOP[0], STOP[1], ("skip", "t:0:0,t:0:0")]))
+        .until(|it| it.dead_letters == 1)
+        .await;
+}
+
+#[tokio::test]
+async fn a_reset_dismisses_only_the_letters_whose_records_it_reads_again() {
+    let node = Node::start(1, &[]).await;
+    node.append("t", &lines(0..3)).await;
+    Running::start(node.task(&[("jq", ".n.x")])).until(|status| status.waiting_dead_letters == 3).await;
+    node.commit("g", "t", 1).await;
+    task::reset(&node.kafka(), &definition(&[("from", "group:g")])).await.unwrap();
+    Running::start(node.task(&[])).until(|it| it.records == 2 && it.waiting_dead_letters == 1).await;
+    node.task(&[]).resend().await.unwrap();
+    assert_eq!(node.lines(), lines(0..3));
 }

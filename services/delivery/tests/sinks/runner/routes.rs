@@ -48,7 +48,11 @@ async fn a_pattern_follows_new_deleted_recreated_and_unreadable_topics() {
     create_with(&node, "db.new", &lines([1])).await;
     create_with(&node, "db.again", &lines(2..5)).await;
     let expected = [("db.again", State::Running), ("db.new", State::Running), ("db.secret", State::Stopped)];
-    running.until(|status| status.records == 5 && states(status) == expected).await;
+    let is_done = |status: &Status| {
+        assert!(!format!("{status:?}").contains("reset"), "{status:?}");
+        status.records == 5 && states(status) == expected
+    };
+    running.until(is_done).await;
     running.until_error("lacks Read on the topic db.secret").await;
     assert_eq!((node.lines(), files(&node)), (lines(0..5), "again=2 new=1".to_owned()));
 }
@@ -87,12 +91,7 @@ async fn small_topics_spread_over_tasks_and_continue_at_the_offsets_of_a_group()
         create_with(&node, &format!("db.{number}"), &lines([number])).await;
     }
     assert!(task::reset(&node.kafka(), &definition(&settings)).await.is_err());
-    let offset = wire::client::CommittedOffset { offset: 1, leader_epoch: -1, metadata: "".into() };
-    let topic_id = node.admin.topic("db.0").await.unwrap().topic_id;
-    let offsets = [(("db.0".into(), 0), offset)].into();
-    client::consumer::commit_before_joining(&node.kafka(), &"connect".into(), topic_id, &offsets)
-        .await
-        .unwrap();
+    node.commit("connect", "db.0", 1).await;
     task::reset(&node.kafka(), &definition(&settings)).await.unwrap();
     let tasks = [0, 1].map(|index| Running::start(Task { index, ..node.task(&settings) }));
     let counts = || tasks.each_ref().map(|it| it.status.borrow().records);
@@ -109,6 +108,8 @@ async fn dead_letters_return_to_the_prefix_of_their_topic() {
     Running::start(node.task(&pattern(&[("jq", ".n.x")])))
         .until(|status| status.waiting_dead_letters == 2)
         .await;
+    node.task(&pattern(&[("topic.pattern", r"db\.(a)")])).resend().await.unwrap();
+    assert_eq!((node.lines(), node.letters().await.len()), (lines([0]), 3), "the letter of db.b waits again");
     node.task(&pattern(&[])).resend().await.unwrap();
     assert_eq!((node.lines(), files(&node)), (lines(0..2), "a=1 b=1".to_owned()));
 }

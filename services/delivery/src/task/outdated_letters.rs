@@ -1,0 +1,112 @@
+//! Before a reset, dismisses the dead letters whose resend would store a record twice.
+//!
+//! An offset dismisses all letters before it, so those that must keep waiting are written again in its transaction.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use client::consumer::Connections;
+use client::producer::{NewRecord, Producer};
+use protocol::Uuid;
+use protocol::batch::RecordHeader;
+use wire::client::{EARLIEST, LATEST};
+
+use super::journal::Journal;
+use super::lanes::{Lanes, Scope};
+use super::ledger::{Header, Input, Progress};
+use super::source::{Source, offsets_at};
+use super::{TaskError, describe, letters};
+use crate::batch::Record;
+use crate::definition::Definition;
+
+const STEP_BYTES: usize = 1 << 20;
+
+pub(super) struct OutdatedLetters<'a> {
+    pub(super) kafka: &'a Connections,
+    pub(super) definition: &'a Definition,
+    /// By topic id and partition: the letters of records from this offset on are outdated.
+    pub(super) starts: BTreeMap<(Uuid, i32), i64>,
+}
+
+impl OutdatedLetters<'_> {
+    pub(super) async fn dismiss(&self) -> Result<(), TaskError> {
+        let input = Input::letters(self.definition);
+        let (topic_id, partitions) = describe(self.kafka, &input.topic).await?;
+        let earliest = offsets_at(self.kafka, &input.topic, 0..partitions, EARLIEST).await?;
+        let ends = offsets_at(self.kafka, &input.topic, 0..partitions, LATEST).await?;
+        if earliest == ends {
+            return Ok(());
+        }
+        let session = Journal::new(self.kafka, &input.group, 0).open().await?;
+        let stored = Lanes::read(self.kafka, &input, Scope::All).await?.progress(0).unwrap_or_default();
+        let header =
+            Header { version: stored.header.version, ..Header::new(self.kafka, 1, topic_id, partitions) };
+        let mut next = Progress { header, offsets: earliest, ..Progress::default() };
+        for (partition, offset) in &mut next.offsets {
+            *offset = stored.offsets.get(partition).map_or(*offset, |handled| (*handled).max(*offset));
+        }
+        for (partition, end) in ends {
+            let start = next.offsets[&partition];
+            let end = self.end_of_outdated(self.source(topic_id, partition, start..end)).await?;
+            let mut source = self.source(topic_id, partition, start..end);
+            while !source.is_finished() {
+                let read = source.read_some(usize::MAX, STEP_BYTES).await?;
+                let transaction = session.begin().await?;
+                for letter in &read.records {
+                    if self.is_outdated(letter) == Some(false) {
+                        self.copy(&transaction.producer, letter).await?;
+                    }
+                }
+                next.offsets.extend(read.ends);
+                transaction.commit(next.positions_of(0, &input.topic)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn source(&self, topic_id: Uuid, partition: i32, offsets: Range<i64>) -> Source {
+        let mut source = Source::new(self.kafka, &self.definition.dead_letter_topic, topic_id, 0);
+        if !offsets.is_empty() {
+            source.assign(partition, offsets.start, Some(offsets.end));
+        }
+        source
+    }
+
+    /// None if the letter is not one of this delivery.
+    fn is_outdated(&self, letter: &Record) -> Option<bool> {
+        letters::topic_of(self.definition, letter)?;
+        let origin = letters::origin_of(letter)?;
+        Some(
+            self.starts
+                .get(&(origin.topic_id, origin.partition))
+                .is_some_and(|start| origin.offset >= *start),
+        )
+    }
+
+    async fn end_of_outdated(&self, mut source: Source) -> Result<i64, TaskError> {
+        let mut end = 0;
+        while !source.is_finished() {
+            let letters = source.read_some(usize::MAX, STEP_BYTES).await?.records;
+            end =
+                letters.iter().rfind(|it| self.is_outdated(it) == Some(true)).map_or(end, |it| it.offset + 1);
+        }
+        Ok(end)
+    }
+
+    async fn copy(&self, producer: &Producer, letter: &Record) -> Result<(), TaskError> {
+        let headers: Vec<_> = letter
+            .headers
+            .iter()
+            .cloned()
+            .map(|(key, value)| RecordHeader { key: key.into(), value })
+            .collect();
+        let copy = NewRecord {
+            timestamp_ms: letter.timestamp_ms,
+            key: letter.key.as_deref(),
+            value: letter.value.as_deref(),
+            headers: &headers,
+        };
+        producer.send(&self.definition.dead_letter_topic.as_str().into(), letter.partition, copy).await?;
+        Ok(())
+    }
+}
