@@ -12,7 +12,8 @@ use std::borrow::Cow;
 
 use rows::{Column, Row, RowError, Value};
 
-use self::debezium::{Event, Operation};
+pub(crate) use self::debezium::is_placeholder;
+use self::debezium::{Event, NEW_KEY, OLD_KEY, Operation, other_key};
 pub use self::decimals::Decimals;
 use self::keys::Keys;
 use self::position::Order;
@@ -132,7 +133,7 @@ impl Changes {
                 Event::new(self.mode, self.deleted_field.as_deref(), row, columns)?
             }
             Decoded::Tombstone => return self.tombstone(decoder, record),
-            Decoded::Filtered => return Ok(Change::Skip),
+            Decoded::Filtered => return Ok(self.filtered(decoder, record, order).unwrap_or(Change::Skip)),
         };
         *order = self.order.of(&event)?;
         let Event { operation, mut row, columns, mut unchanged, before, .. } = event;
@@ -146,8 +147,9 @@ impl Changes {
             }
             (Operation::Delete, _) => {
                 let key = self.keys.of(decoder, record, &row)?;
-                // An expression may drop or change the insert, which would leave the moved row behind.
-                Ok(match debezium::new_key(record, &key).filter(|_| !decoder.has_expression()) {
+                let may_move =
+                    |_: &Row<'_>| !decoder.has_expression() || self.unfiltered(decoder, record).is_some();
+                Ok(match other_key(decoder, record.header(NEW_KEY), &key).filter(may_move) {
                     Some(to) => Change::Move { from: key, to },
                     None => Change::Delete { key },
                 })
@@ -159,6 +161,29 @@ impl Changes {
             )),
             (Operation::Truncate, Handling::Skip) | (Operation::Message, _) => Ok(Change::Skip),
         }
+    }
+
+    /// None if the expression could leave a moved row behind.
+    fn unfiltered<'a>(&self, decoder: &'a dyn Decoder, record: &'a Record) -> Option<Event<'a>> {
+        let row = decoder.unfiltered(record).filter(|_| self.keys.follow_records())?;
+        Event::new(self.mode, self.deleted_field.as_deref(), row, None).ok()
+    }
+
+    /// A key change also counts if the expression drops one of its events. The row must move before its tombstone
+    /// deletes it, and must go if the insert is dropped.
+    fn filtered<'a>(
+        &self,
+        decoder: &'a dyn Decoder,
+        record: &'a Record,
+        order: &mut Option<i64>,
+    ) -> Option<Change<'a>> {
+        let new_key = record.header(NEW_KEY).filter(|_| self.tombstones == Handling::Apply);
+        let header = new_key.or_else(|| record.header(OLD_KEY)).filter(|_| self.mode != Mode::Append)?;
+        let event = self.unfiltered(decoder, record)?;
+        let key = self.keys.of(decoder, record, &Row::new()).ok()?;
+        let other = other_key(decoder, Some(header), &key)?;
+        *order = self.order.of(&event).ok().flatten();
+        Some(if new_key.is_some() { Change::Move { from: key, to: other } } else { Change::Delete { key } })
     }
 
     fn tombstone<'a>(&self, decoder: &'a dyn Decoder, record: &'a Record) -> Result<Change<'a>, RowError> {

@@ -5,8 +5,10 @@
 
 mod connect;
 mod framing;
+mod markers;
 mod memo;
 mod metadata_columns;
+mod null_structs;
 mod record_decoder;
 mod settings;
 mod shaping;

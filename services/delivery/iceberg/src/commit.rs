@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 
 use crate::Error;
 use crate::change_log::LogUpdate;
+use crate::guesses::Guesses;
 use crate::manifest::{Content, DataFile, Entry, Manifest, NewSnapshot, Status};
 use crate::metadata::{MAIN, Metadata};
 use crate::offsets::{Offsets, checksum};
@@ -36,6 +37,8 @@ pub struct Commit<'a> {
     pub removed: BTreeSet<String>,
     pub offsets: Option<Offsets>,
     pub log: Option<LogUpdate<'a>>,
+    /// None makes all types final.
+    pub guesses: Option<Guesses>,
     pub merges_manifests: bool,
 }
 
@@ -49,6 +52,7 @@ impl<'a> Commit<'a> {
             removed: BTreeSet::new(),
             offsets: None,
             log: None,
+            guesses: None,
             merges_manifests: true,
         }
     }
@@ -65,7 +69,7 @@ impl Table {
     /// Succeeds only if the current snapshot and schema are still those of `base`. After false or an error, only the
     /// table shows whether the commit took effect.
     pub async fn commit(&mut self, base: &Metadata, commit: Commit<'_>) -> Result<bool, Error> {
-        let mut updates = Vec::new();
+        let mut updates = Vec::from_iter(commit.guesses.as_ref().and_then(|it| it.update(base)));
         let mut schema = commit.schema.to_json(base.current_schema_id);
         if commit.schema.columns != base.schema()?.columns {
             let highest = base.schemas.iter().map(|it| it.id).max();

@@ -9,6 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value as Json, json};
 
 use crate::Error;
+use crate::guesses::{self, Guesses};
 use crate::partition::{FIRST_FIELD_ID, PartitionBy, Spec, TimeTypes};
 use crate::schema::{Schema, check_names};
 
@@ -107,6 +108,7 @@ pub struct NewTable<'a> {
     pub partition_by: &'a PartitionBy,
     /// What `PartitionBy::check_row` has found.
     pub time_types: TimeTypes,
+    pub guesses: Guesses,
 }
 
 impl NewTable<'_> {
@@ -137,6 +139,9 @@ impl NewTable<'_> {
         });
         for (name, value) in self.properties {
             properties[name] = value.as_str().into();
+        }
+        if !self.guesses.columns.is_empty() {
+            properties[guesses::PROPERTY] = self.guesses.text(0, 0).into();
         }
         if !self.has_identifier_fields && !self.key.is_empty() {
             schema.key_ids.clear();
@@ -242,11 +247,11 @@ impl Metadata {
         self.partition_fields().filter_map(|it| it["name"].as_str())
     }
 
-    /// The top-level columns that a partition spec or a sort order refers to. They must keep their ids.
-    pub fn pinned_columns(&self, schema: &Schema) -> Vec<String> {
+    /// The columns that a partition spec or a sort order refers to. They must keep their ids.
+    pub fn pinned_paths(&self, schema: &Schema) -> Vec<Vec<String>> {
         let orders = self.other.get("sort-orders").and_then(Json::as_array).into_iter().flatten();
         let fields = orders.filter_map(|it| it["fields"].as_array()).flatten().chain(self.partition_fields());
-        fields.filter_map(|it| schema.find(it["source-id"].as_i64()? as i32)?.0.into_iter().next()).collect()
+        fields.filter_map(|it| schema.find(it["source-id"].as_i64()? as i32)).map(|(path, _)| path).collect()
     }
 
     /// The spec for new rows.
@@ -275,6 +280,7 @@ impl Metadata {
             && (self.current_schema_id, self.last_column_id)
                 == (other.current_schema_id, other.last_column_id)
             && self.default_spec_id == other.default_spec_id
+            && self.guesses().columns == other.guesses().columns
     }
 
     pub(crate) fn current(&self) -> Option<&Snapshot> {

@@ -305,9 +305,14 @@ impl PartitionBy {
         self.0.iter().map(|(_, _, name)| column(columns, name).map(|it| &it.kind)).collect()
     }
 
+    /// The paths of the source columns, with dots.
+    pub fn sources(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(_, _, name)| name.as_str())
+    }
+
     /// The top-level fields that have the source columns.
     pub fn roots(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|(_, _, name)| name.split('.').next())
+        self.sources().filter_map(|name| name.split('.').next())
     }
 
     /// Fails for a row that would give a source column a type that its transform does not accept. The first text under a

@@ -36,12 +36,23 @@ pub fn retyped(stored: &Column, wanted: &Type) -> Option<Column> {
         }
         (Int | Long | Decimal { .. }, Float | Double) => Double,
         (Boolean, Int | Long)
-        | (Date, Timestamp { has_zone: false })
+        | (Date, Timestamp { .. })
+        | (Timestamp { has_zone: false }, Timestamp { has_zone: true })
         | (Boolean | Int | Long | Float | Double | Decimal { .. }, Json | String)
         | (Date | Time | Timestamp { .. } | Uuid, String) => wanted.clone(),
         _ => return None,
     };
     Some(Column::new(&stored.name, kind))
+}
+
+/// Whether the column, or one inside it, has got another id.
+pub fn is_replaced(old: &Column, new: &Column) -> bool {
+    old.id != new.id
+        || old.kind.children().iter().zip(new.kind.children()).any(|(old, new)| is_replaced(old, new))
+}
+
+fn is_empty_object(json: &str) -> bool {
+    matches!(rows::parse_json(json.as_bytes()), Ok(Value::Struct(row)) if row.iter().all(|it| it.1.is_null()))
 }
 
 fn without_ids(column: &Column) -> Column {
@@ -54,9 +65,10 @@ fn without_ids(column: &Column) -> Column {
     Column::new(&column.name, kind)
 }
 
-/// Converts a value for the type that `retyped` has given its column.
+/// Converts a value for the type of the column that has replaced its own.
 pub fn cast(value: &mut Value<'_>, kind: &Type) {
     match (&mut *value, kind) {
+        (Value::String(json), Type::Struct(_)) if is_empty_object(json) => *value = Value::Struct(Vec::new()),
         (Value::Null | Value::String(_), _) => {}
         (Value::List(items), Type::List(element)) => items.iter_mut().for_each(|it| cast(it, &element.kind)),
         (Value::Map(entries), Type::Map(pair)) => {
@@ -74,6 +86,7 @@ pub fn cast(value: &mut Value<'_>, kind: &Type) {
         (Value::Long(_) | Value::Decimal { .. }, Type::Double) => {
             *value = Value::Double(value.text().parse().expect("it is the text of a number"));
         }
+        (Value::Timestamp { has_zone, .. }, Type::Timestamp { has_zone: true }) => *has_zone = true,
         (Value::Date { days }, &Type::Timestamp { has_zone }) => {
             // The infinite dates become the infinite timestamps.
             let micros = i64::from(*days).saturating_mul(86_400_000_000).max(-i64::MAX);

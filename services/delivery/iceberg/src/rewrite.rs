@@ -1,10 +1,11 @@
 //! Copies rows into new files: for compaction, for copy-on-write, and to replace a column with one of another type.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rows::{Column, ParquetWriter};
 
 use crate::commit::Commit;
+use crate::deletes::Positions;
 use crate::file_reader::FileReader;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
@@ -12,7 +13,7 @@ use crate::partition::Partition;
 use crate::schema::Schema;
 use crate::storage::own_prefix;
 use crate::table::{Table, unreadable};
-use crate::{Error, cast};
+use crate::{Error, Guesses, cast, is_replaced};
 
 /// A file is written in memory.
 const FILE_BYTES: usize = 48 << 20;
@@ -64,7 +65,7 @@ impl<'a> Rewrite<'a> {
             return Err(unreadable(&file.path, "it may be imported, and Weir does not rewrite such files"));
         }
         let replaced: Vec<_> = (0..self.sources.len())
-            .filter(|at| self.sources[*at].id != self.schema.columns[*at].id)
+            .filter(|at| is_replaced(&self.sources[*at], &self.schema.columns[*at]))
             .collect();
         let reader = FileReader::open(&self.table.storage, file).await?;
         for group in reader.groups() {
@@ -98,22 +99,50 @@ impl<'a> Rewrite<'a> {
 }
 
 impl Table {
-    /// Rewrites all rows in one commit for a schema in which some columns have new ids and types. Only the table shows
-    /// whether it took effect.
-    pub async fn replace_columns(&mut self, mut base: Metadata, schema: &Schema) -> Result<(), Error> {
+    /// The files from the sequence number `first` on, and their deleted rows. A delete file that an older data file
+    /// needs is left out.
+    async fn files_since(
+        &mut self,
+        base: &Metadata,
+        first: i64,
+    ) -> Result<(Vec<DataFile>, Positions), Error> {
+        let (newer, older): (Vec<_>, Vec<_>) =
+            self.live_files(base).await?.into_iter().partition(|it| it.sequence_number >= first);
+        let older: BTreeSet<_> = older.into_iter().map(|it| it.path).collect();
+        let mut files = Vec::new();
+        let mut deleted = Positions::new();
+        for file in newer {
+            let positions = self.all_deletes(std::slice::from_ref(&file)).await?;
+            files.extend(positions.keys().all(|path| !older.contains(path)).then_some(file));
+            for (path, positions) in positions {
+                deleted.entry(path).or_default().extend(positions);
+            }
+        }
+        Ok((files, deleted))
+    }
+
+    /// Gives some columns new ids and types in one commit, and rewrites the files that can have them. Only the table
+    /// shows whether it took effect.
+    pub async fn replace_columns(
+        &mut self,
+        mut base: Metadata,
+        schema: &Schema,
+        mut guesses: Guesses,
+    ) -> Result<(), Error> {
+        guesses.added_bytes = 0;
         let sources = base.schema()?.without_json().columns;
+        let first = base.guesses().first_affected(&sources, &schema.columns);
         let started_ms = self.storage.now_ms();
         // After a conflict, only the files with other deleted rows are copied again.
         let mut copies = BTreeMap::new();
         for _ in 0..ATTEMPTS_MAX {
-            let live = self.live_files(&base).await?;
+            let (live, mut deleted) = self.files_since(&base, first).await?;
             if live.iter().any(|it| it.content == Content::EqualityDeletes) {
                 return Err(Error::Refused(
                     "cannot change the type of a column while the table has equality deletes: compact it"
                         .to_owned(),
                 ));
             }
-            let mut deleted = self.all_deletes(&live).await?;
             let mut earlier = std::mem::take(&mut copies);
             for file in &live {
                 let input = (file.path.clone(), deleted.remove(&file.path).unwrap_or_default());
@@ -136,7 +165,8 @@ impl Table {
             }
             let added = copies.values().flatten().collect();
             let removed = live.into_iter().map(|it| it.path).collect();
-            if self.commit(&base, Commit { added, removed, ..Commit::new("types", schema) }).await? {
+            let guesses = Some(guesses.clone());
+            if self.commit(&base, Commit { added, removed, guesses, ..Commit::new("types", schema) }).await? {
                 break;
             }
             let Some(next) = self.load().await?.filter(|it| it.has_layout_of(&base)) else { break };

@@ -5,6 +5,7 @@
 
 mod change;
 mod draft;
+mod guess;
 mod values;
 
 use crate::column::position_of;
@@ -12,6 +13,7 @@ use crate::fault::Fault;
 use crate::{Column, Overflow, Row, RowError, Rules, Type, Value};
 use change::Change;
 use draft::{Draft, Shape, count, fields_hold};
+pub use guess::Guess;
 
 /// The number of merged schemas that are recognized without merging them again.
 const SCHEMAS_MAX: usize = 8;

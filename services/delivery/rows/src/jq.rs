@@ -10,6 +10,7 @@ mod functions;
 mod nested;
 mod operators;
 mod paths;
+mod placeholders;
 mod times;
 mod types;
 
@@ -28,19 +29,25 @@ pub struct Expression {
     root: Node,
     text_bytes: usize,
     keeps_fractions: bool,
+    follows_placeholders: bool,
 }
 
 impl Expression {
     pub fn compile(text: &str) -> Result<Expression, RowError> {
         let root =
             compiler::compile(text).map_err(|reason| RowError(format!("invalid jq expression: {reason}")))?;
-        Ok(Expression { root, text_bytes: text.len(), keeps_fractions: false })
+        Ok(Expression { root, text_bytes: text.len(), keeps_fractions: false, follows_placeholders: false })
     }
 
     /// Makes the type of a result independent of its value: a quotient, or a calculation with a double, is a double
     /// also if it is whole. `todate` then keeps the fraction of a second.
     pub fn keeping_fractions(self, keeps_fractions: bool) -> Expression {
         Expression { keeps_fractions, ..self }
+    }
+
+    /// What is computed from Debezium's placeholder alone is the placeholder. Any other use of it is an error.
+    pub fn following_placeholders(self, follows_placeholders: bool) -> Expression {
+        Expression { follows_placeholders, ..self }
     }
 
     /// None if there is no output. More than one output is an error.
@@ -55,7 +62,9 @@ impl Expression {
     pub fn run_all<'a>(&'a self, input: Value<'a>) -> Result<Vec<Value<'a>>, RowError> {
         let size = Size::of(&input)?;
         let mut outputs = Vec::new();
-        let outcome = Machine::for_input(size, self.keeps_fractions).run(&self.root, &input, &mut outputs);
+        let mut machine = Machine::for_input(size, self.keeps_fractions);
+        machine.follows_placeholders = self.follows_placeholders;
+        let outcome = machine.run(&self.root, &input, &mut outputs);
         if outputs.len() > OUTPUTS_MAX {
             return Err(RowError(format!(
                 "the jq expression makes more than {OUTPUTS_MAX} rows of one record"

@@ -20,7 +20,7 @@ mod typed;
 mod value;
 
 pub use column::{COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case};
-pub use columns::{Columns, Growth};
+pub use columns::{Columns, Growth, Guess};
 pub use declarations::Declarations;
 pub use fit::fit_row;
 pub use fitting::{Fitting, Overflow, Rules};

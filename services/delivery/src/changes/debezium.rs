@@ -3,8 +3,11 @@
 use rows::{Column, ConnectType, Row, RowError, Type, Value};
 
 use super::{Mode, field};
-use crate::batch::Record;
+use crate::batch::Decoder;
 
+/// The headers of the delete and of the insert that a key change becomes.
+pub(super) const NEW_KEY: &str = "__debezium.newkey";
+pub(super) const OLD_KEY: &str = "__debezium.oldkey";
 const PLACEHOLDER: &str = ConnectType::PLACEHOLDER;
 /// How the placeholder appears in JSON for bytes and for an `hstore`.
 const ENCODED_PLACEHOLDERS: [&str; 3] = [
@@ -100,14 +103,6 @@ impl<'a> Event<'a> {
         });
         Ok(Event { row, columns, before, envelope, ..Event::default() })
     }
-
-    /// The position in the log of PostgreSQL or Oracle. That of MySQL is left out, because a failover can lower it.
-    pub(super) fn source_position(&self) -> Option<&Value<'a>> {
-        match field(&self.envelope, "source") {
-            Some(Value::Struct(source)) => field(source, "lsn").or_else(|| field(source, "scn")),
-            _ => field(&self.row, "__lsn").or_else(|| field(&self.row, "__source_lsn")),
-        }
-    }
 }
 
 fn take<'a>(row: &mut Row<'a>, name: &str) -> Option<Value<'a>> {
@@ -115,18 +110,22 @@ fn take<'a>(row: &mut Row<'a>, name: &str) -> Option<Value<'a>> {
     Some(row.remove(at).1)
 }
 
-/// The key that a deleted row has got. None if the header is missing, or if its meaning is not certain.
-pub(super) fn new_key<'a>(record: &'a Record, former: &Row<'a>) -> Option<Row<'a>> {
-    let mut header = rows::parse_json(record.header("__debezium.newkey")?.as_bytes()).ok()?.into_row("key");
+/// The key in one of the headers of a key change. None if the header is missing, or if its meaning is not certain.
+pub(super) fn other_key<'a>(
+    decoder: &dyn Decoder,
+    header: Option<&'a str>,
+    own: &Row<'a>,
+) -> Option<Row<'a>> {
+    let mut header = rows::parse_json(header?.as_bytes()).ok()?.into_row("key");
     if matches!(field(&header, "payload"), Some(Value::Struct(_))) {
         header = take(&mut header, "payload")?.into_row("key");
     }
-    let fields =
-        former.iter().map(|(name, like)| Some((name.clone(), typed(take(&mut header, name)?, like)?)));
-    fields.collect::<Option<Row>>().filter(|key| key != former)
+    decoder.apply_declarations(&mut header).ok()?;
+    let fields = own.iter().map(|(name, like)| Some((name.clone(), typed(take(&mut header, name)?, like)?)));
+    fields.collect::<Option<Row>>().filter(|key| key != own)
 }
 
-/// The header has no schema, so a field gets the type that it has in the former key.
+/// The header has no schema, so a field gets the type that it has in the record's key.
 fn typed<'a>(value: Value<'a>, like: &Value<'a>) -> Option<Value<'a>> {
     /// As milliseconds, this would be after the year 9999.
     const MICROS_MIN: i64 = 300_000_000_000_000;
@@ -152,21 +151,14 @@ fn typed<'a>(value: Value<'a>, like: &Value<'a>) -> Option<Value<'a>> {
     }
 }
 
-fn is_placeholder(value: &Value<'_>) -> bool {
+pub(crate) fn is_placeholder(value: &Value<'_>) -> bool {
     match value {
         Value::String(text) => text == PLACEHOLDER || ENCODED_PLACEHOLDERS.contains(&&**text),
         Value::Bytes(bytes) => **bytes == *PLACEHOLDER.as_bytes(),
         Value::List(items) => match &items[..] {
             [id @ (Value::String(_) | Value::Uuid(_))] if id.text() == UUID_PLACEHOLDER => true,
             [item] => is_placeholder(item),
-            // An array of integers has the placeholder's bytes.
-            _ => {
-                items.len() == PLACEHOLDER.len()
-                    && items
-                        .iter()
-                        .zip(PLACEHOLDER.bytes())
-                        .all(|(item, byte)| *item == Value::Long(byte.into()))
-            }
+            _ => ConnectType::is_placeholder_list(items),
         },
         Value::Map(entries) => matches!(&entries[..], [(key, _)] if is_placeholder(key)),
         Value::Struct(fields) => matches!(&fields[..], [(name, _)] if name == PLACEHOLDER),

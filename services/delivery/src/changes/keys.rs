@@ -96,8 +96,14 @@ impl Keys {
             if let Some(Ok(text)) = quoted.map(rows::parse_json) {
                 *value = text;
             }
+            decoder.apply_declarations(&mut key)?;
         }
         Ok(key)
+    }
+
+    /// Whether no expression can give a row another key than that of its record.
+    pub(super) fn follow_records(&self) -> bool {
+        self.fields.is_empty() || self.is_checked
     }
 
     pub(super) fn add_to_row<'a>(&self, key: &Row<'a>, row: &mut Row<'a>) -> Result<(), RowError> {

@@ -1,8 +1,9 @@
 //! Decides which of two changes of a key is the newer one.
 
-use rows::{Path, RowError, Type, Value};
+use rows::{Path, Row, RowError, Type, Value};
 
 use super::debezium::{Event, Operation};
+use super::field;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
@@ -41,7 +42,7 @@ pub(super) enum Order {
 
 impl Order {
     pub(super) fn of(&self, event: &Event<'_>) -> Result<Option<i64>, RowError> {
-        let Order::Field(path) = self else { return Ok(event.source_position().and_then(number)) };
+        let Order::Field(path) = self else { return Ok(source_position(event)) };
         let value = path.get(&event.row).or_else(|| path.get(&event.envelope));
         match value.and_then(number) {
             // Debezium fills the required columns of a deleted row with zeros.
@@ -52,6 +53,40 @@ impl Order {
             order => Ok(order),
         }
     }
+}
+
+/// It rises with each change of a row. A packed position is even, which leaves room for a move before it.
+fn source_position(event: &Event<'_>) -> Option<i64> {
+    let Some(Value::Struct(source)) = field(&event.envelope, "source") else {
+        return number(field(&event.row, "__lsn").or_else(|| field(&event.row, "__source_lsn"))?);
+    };
+    let integer = |name| field(source, name).and_then(number);
+    let is_snapshot = text(&event.envelope, "op") == Some("r");
+    match text(source, "connector") {
+        Some("mysql" | "mariadb" | "sqlserver" | "mongodb") if is_snapshot => None,
+        // With GTIDs, Debezium can fail over to a server whose files have lower numbers.
+        Some("mysql" | "mariadb") if field(source, "gtid").is_none() => {
+            let file = text(source, "file")?.rsplit_once('.')?.1.parse().ok()?;
+            packed(&[(file, 24), (integer("pos")?, 38)])
+        }
+        Some("sqlserver") => {
+            let mut parts = text(source, "change_lsn")?.split(':');
+            let mut next = || i64::from_str_radix(parts.next()?, 16).ok();
+            packed(&[(next()?, 24), (next()?, 27), (next()?, 11)])
+        }
+        Some("mongodb") => packed(&[(integer("ts_ms")? / 1000, 32), (integer("ord")?, 30)]),
+        _ => integer("lsn").or_else(|| integer("scn")),
+    }
+}
+
+fn text<'r>(row: &'r Row<'_>, name: &str) -> Option<&'r str> {
+    field(row, name)?.as_str()
+}
+
+/// Each part has its number of bits. None if it needs more.
+fn packed(parts: &[(i64, u32)]) -> Option<i64> {
+    let append = |sum: i64, &(part, bits): &(i64, u32)| (part >> bits == 0).then_some((sum << bits) | part);
+    parts.iter().try_fold(0, append)?.checked_mul(2)
 }
 
 fn number(value: &Value<'_>) -> Option<i64> {

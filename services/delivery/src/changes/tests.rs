@@ -1,9 +1,10 @@
 //! Keys, tombstones and Debezium's events.
 
 use bytes::Bytes;
+use serde_json::json;
 
 use super::*;
-use crate::decoding::RecordDecoder;
+use crate::decoding::{self, Decoding, RecordDecoder};
 use crate::options::Options;
 
 const NEW: (&str, &str) = ("defaults", "0.3");
@@ -22,9 +23,19 @@ fn change(settings: &[(&str, &str)], key: Option<&'static str>, value: Option<&'
 
 /// The change as text, or the reason of its rejection.
 fn shown(changes: &Changes, record: &Record) -> String {
-    let decoder = RecordDecoder::json();
+    shown_with(changes, &RecordDecoder::json(), record)
+}
+
+/// The decoder gets the settings too.
+async fn decoded(settings: &[(&str, &str)], record: &Record) -> String {
+    let mut options = Options::new(settings.iter().copied());
+    let mut decoding = Decoding::new("t", decoding::Settings::new(&mut options).unwrap(), None);
+    shown_with(&changes(settings), &decoding.decoder(&[]).await.unwrap(), record)
+}
+
+fn shown_with(changes: &Changes, decoder: &RecordDecoder, record: &Record) -> String {
     let json = |row| Value::Struct(row).to_json();
-    match changes.change(&decoder, record) {
+    match changes.change(decoder, record) {
         Ok(Change::Move { from, to }) => format!("move {} {}", json(from), json(to)),
         Ok(Change::Truncate) => "truncate".to_owned(),
         Ok(Change::Append { row, .. }) => format!("append {}", json(row)),
@@ -171,4 +182,138 @@ fn between_partitions_the_order_decides_and_then_the_timestamp() {
     assert_eq!(order(r#"{"v":7}"#), Ok(Some(7)));
     assert_eq!(order(r#"{"v":"1970-01-01T01:00:00.000002001+01:00"}"#), Ok(Some(2)));
     assert!(order(r#"{"w":7}"#).is_err());
+}
+
+#[test]
+fn an_array_of_times_can_be_a_placeholder() {
+    let upsert = changes(&[NEW, ("mode", "upsert")]);
+    for name in [
+        "Date",
+        "Time",
+        "MicroTime",
+        "NanoTime",
+        "Timestamp",
+        "MicroTimestamp",
+        "NanoTimestamp",
+        "MicroDuration",
+    ] {
+        let field =
+            json!({"field": "a", "type": "array", "items": {"name": format!("io.debezium.time.{name}")}});
+        for (bytes, is_kept) in
+            [(b"__debezium_unavailable_value", true), (b"__debezium_unavailable_valuf", false)]
+        {
+            let value = json!({"schema": {"fields": [field]}, "payload": {"a": bytes}});
+            let record = Record { value: Some(value.to_string().into()), ..record(Some("k"), None) };
+            assert_eq!(shown(&upsert, &record) == r#"upsert {"key":"k"} a"#, is_kept, "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_plain_key_gets_the_declared_type_of_its_field() {
+    for (kind, key, value, stored) in [
+        ("id:timestamptz(ms)", "1000", r#"{"id":1000}"#, r#"{"id":"1970-01-01T00:00:01Z"}"#),
+        ("id:long", r#""007""#, r#"{"id":"007"}"#, r#"{"id":7}"#),
+        ("id:decimal(4,2)", "1.5", r#"{"id":1.5}"#, r#"{"id":1.50}"#),
+    ] {
+        let settings = [NEW, ("mode", "upsert"), ("key.fields", "id"), ("column.types", kind)];
+        assert_eq!(decoded(&settings, &record(Some(key), Some(value))).await, format!("upsert {stored} "));
+        assert_eq!(decoded(&settings, &record(Some(key), None)).await, format!("delete {stored}"));
+    }
+}
+
+#[tokio::test]
+async fn a_row_moves_despite_an_expression_and_goes_if_its_insert_is_dropped() {
+    let keys = [r#"{"id":1}"#, r#"{"id":2}"#];
+    let event = |own: usize, header: &str, value| Record {
+        headers: vec![(header.to_owned(), Some(keys[1 - own].into()))],
+        ..record(Some(keys[own]), Some(value))
+    };
+    let delete = event(0, NEW_KEY, r#"{"op":"d","before":{"id":1}}"#);
+    let insert = event(1, OLD_KEY, r#"{"op":"c","after":{"id":2}}"#);
+    let moved = r#"move {"id":1} {"id":2}"#;
+    let stored = r#"upsert {"id":2} "#;
+    let deleted = r#"delete {"id":1}"#;
+    for (jq, more, expected) in [
+        ("del(.source)", &[][..], [moved, stored]),
+        ("select(.after)", &[], [moved, stored]),
+        (".after | values", &[("mode", "upsert")], [moved, stored]),
+        ("select(.before)", &[], [moved, r#"delete {"id":2}"#]),
+        ("select(.after)", &[("tombstones", "skip")], ["skip", stored]),
+        ("select(.before)", &[("table", "!{field:t}")], [deleted, "skip"]),
+        ("select(.before)", &[("key.fields", "id"), ("key.check", "false")], [deleted, "skip"]),
+        ("empty", &[("mode", "append")], ["skip", "skip"]),
+    ] {
+        let settings = [&[NEW, ("mode", "debezium"), ("jq", jq)], more].concat();
+        assert_eq!(
+            [decoded(&settings, &delete).await, decoded(&settings, &insert).await],
+            expected,
+            "{settings:?}"
+        );
+    }
+}
+
+#[test]
+fn the_logs_of_other_databases_give_an_order_unless_a_failover_could_lower_it() {
+    let order = |operation: &str, source: &serde_json::Value| {
+        let event = json!({"op": operation, "after": {}, "source": source});
+        let record = Record { value: Some(event.to_string().into()), ..record(Some("k"), None) };
+        changes(&[NEW, ("mode", "debezium")]).ordered(&RecordDecoder::json(), &record).unwrap().1.order
+    };
+    let mysql = |file: &str, pos: u32| json!({"connector": "mysql", "file": file, "pos": pos, "gtid": null});
+    let sql_server = |lsn: &str| json!({"connector": "sqlserver", "change_lsn": lsn});
+    let mongo = |time: i64, ord: i32| json!({"connector": "mongodb", "ts_ms": time, "ord": ord});
+    for rising in [
+        [mysql("a.b.999999", 4), mysql("a.b.999999", u32::MAX), mysql("a.b.1000000", 4)],
+        ["00000027:00000758:000a", "00000027:000fffff:0001", "0000002a:00000010:0001"].map(sql_server),
+        [mongo(1_800_000_000_000, 1), mongo(1_800_000_000_000, 9000), mongo(1_800_000_001_000, 1)],
+    ] {
+        assert!(rising.iter().map(|it| order("u", it).unwrap()).is_sorted_by(|a, b| a + 1 < *b));
+        assert_eq!(order("r", &rising[0]), None);
+    }
+    let with_gtid = json!({"connector": "mysql", "file": "a.1", "pos": 4, "gtid": "x:1"});
+    for unusable in [with_gtid, mysql("a", 4), sql_server("ffffffff:0:0"), sql_server("1:2"), mongo(0, -1)] {
+        assert_eq!(order("u", &unusable), None, "{unusable}");
+    }
+}
+
+#[tokio::test]
+async fn an_expression_cannot_turn_a_placeholder_into_a_value() {
+    let update = record(Some(r#"{"id":1}"#), Some(r#"{"id":1,"v":["__debezium_unavailable_value"]}"#));
+    let with = async |setting| decoded(&[NEW, ("mode", "upsert"), setting], &update).await;
+    let kept = r#"upsert {"id":1} v"#;
+    assert_eq!(with(("column.types", "v:string")).await, kept);
+    for jq in [
+        "{v: .v[0:20]}",
+        "{v: .v[5:]}",
+        ".v |= ascii_upcase",
+        r#"{v: (.v + "!")}"#,
+        r#"{v: "<\(.v)>"}"#,
+        "{v: (.v | fromjson | .a // 0)}",
+        "{v: [.v[] | length]}",
+        ". as $all | {v: ($all.v | length)}",
+        "select(.v != null) | del(.[] | nulls)",
+        r#"walk(if type == "string" then .[:3] end)"#,
+    ] {
+        assert_eq!(with(("jq", jq)).await, kept, "{jq}");
+    }
+    for jq in
+        ["select(.v | length > 5)", "{n: ((.v | length) + .id)?}", "{s: {v}}", "{s: tojson}", ".v | fromjson"]
+    {
+        assert!(with(("jq", jq)).await.contains("REPLICA IDENTITY FULL"), "{jq}");
+    }
+    assert_eq!(with(("jq", "del(.v)")).await, r#"upsert {"id":1} "#);
+    for jq in [".v = .id", r#".v |= if . == ["__debezium_unavailable_value"] then 1 end"#] {
+        assert_eq!(with(("jq", jq)).await, r#"upsert {"id":1,"v":1} "#);
+    }
+}
+
+#[tokio::test]
+async fn a_flattened_delete_outlasts_an_expression_that_does_not_read_its_field() {
+    let delete = record(Some(r#"{"id":1}"#), Some(r#"{"id":1,"__deleted":"true"}"#));
+    for (jq, expected) in
+        [("{id}", "delete"), ("del(.__deleted)", "delete"), ("{gone: .__deleted}", "upsert")]
+    {
+        assert!(decoded(&[NEW, ("mode", "upsert"), ("jq", jq)], &delete).await.starts_with(expected), "{jq}");
+    }
 }

@@ -8,6 +8,7 @@ use schemas::framing::{Framed, SchemaId};
 
 use super::connect::{ConnectJson, Envelope, Known};
 use super::framing::Part;
+use super::markers::Markers;
 use super::memo::Memo;
 use super::settings::{KeyFormat, Settings};
 use super::{BatchSchemas, text_or_bytes};
@@ -69,7 +70,8 @@ impl RecordDecoder {
     /// One record for each row. None if there is at most one, which `value` gives for the record itself.
     pub fn expand(&self, record: &Record) -> Result<Option<Vec<Record>>, RowError> {
         let Some(expression) = self.expression(record).filter(|_| self.may_expand()) else { return Ok(None) };
-        let Some(Input { value, envelope, .. }) = self.input(record)? else { return Ok(None) };
+        let Some(Input { mut value, envelope, .. }) = self.input(record)? else { return Ok(None) };
+        let markers = Markers::read(&self.settings, &mut value, envelope);
         let outputs = expression.run_all(value)?;
         if outputs.len() <= 1 {
             return Ok(None);
@@ -84,11 +86,12 @@ impl RecordDecoder {
         }
         let records = (0..).zip(outputs).map(|(number, mut output)| {
             envelope.remove_from(&mut output);
+            markers.apply_to(&mut output)?;
             let mut packed = Vec::new();
             rows::pack(&output.into_row("value"), &mut packed);
-            Record { value: Some(packed.into_boxed_slice().into()), row: Some(number), ..record.clone() }
+            Ok(Record { value: Some(packed.into_boxed_slice().into()), row: Some(number), ..record.clone() })
         });
-        Ok(Some(records.collect()))
+        records.collect::<Result<_, _>>().map(Some)
     }
 
     /// The rows of an expanded record have passed it already.
@@ -100,7 +103,7 @@ impl RecordDecoder {
     #[inline]
     fn input<'a>(&'a self, record: &'a Record) -> Result<Option<Input<'a>>, RowError> {
         let Some(data) = &record.value else { return Ok(None) };
-        let (value, columns) = match self.settings.framing.split(record, Part::Value)? {
+        let (mut value, columns) = match self.settings.framing.split(record, Part::Value)? {
             Some(framed) => self.with_schema(framed, Part::Value)?,
             None if record.row.is_some() => (Value::Struct(rows::unpack(data)?), None),
             None => {
@@ -114,19 +117,21 @@ impl RecordDecoder {
                 (value, columns.transpose()?)
             }
         };
+        self.settings.null_structs.apply(&mut value, columns.unwrap_or_default());
         Ok(Some(Input { value, columns, envelope: Envelope::Absent }))
     }
 
     /// An expression such as `.payload` gets the envelope, unless the row itself has a field of that name.
     fn of_connect<'a>(
         &self,
-        payload: Value<'a>,
+        mut payload: Value<'a>,
         schema: Option<&'a Known>,
     ) -> Result<Option<Input<'a>>, RowError> {
         if payload.is_null() {
             return Ok(None);
         }
         let columns = schema.map(|known| known.schema.columns()).filter(|columns| !columns.is_empty());
+        self.settings.null_structs.apply(&mut payload, columns.unwrap_or_default());
         let is_own = |name: &&str| matches!(&payload, Value::Struct(row) if rows::field(row, name).is_some());
         let wanted = &self.settings.envelope_fields;
         if wanted.iter().all(is_own) {
@@ -207,10 +212,12 @@ impl Decoder for RecordDecoder {
         let Some(Input { mut value, mut columns, mut envelope }) = self.input(record)? else {
             return Ok(Decoded::Tombstone);
         };
+        let markers = Markers::read(&self.settings, &mut value, envelope);
         if let Some(expression) = self.expression(record) {
             let Some(output) = expression.run(value)? else { return Ok(Decoded::Filtered) };
             value = output;
             envelope = envelope.remove_from(&mut value);
+            markers.apply_to(&mut value)?;
         }
         let mut name = "value";
         // Release 0.2 reads Connect's JSON after the expression.
@@ -246,6 +253,19 @@ impl Decoder for RecordDecoder {
         let mut key = value.into_row("key");
         self.settings.convert(&mut key)?;
         Ok(Some(key))
+    }
+
+    fn apply_declarations(&self, key: &mut Row<'_>) -> Result<(), RowError> {
+        self.settings.convert(key)
+    }
+
+    fn unfiltered<'a>(&'a self, record: &'a Record) -> Option<Row<'a>> {
+        if self.settings.expands || self.settings.routes_by_field {
+            return None;
+        }
+        let Input { mut value, envelope, .. } = self.input(record).ok()??;
+        envelope.remove_from(&mut value);
+        Some(value.into_row("value"))
     }
 
     fn has_expression(&self) -> bool {

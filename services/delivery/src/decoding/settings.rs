@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use rows::{Column, Declarations, Expression, Mapping};
+use rows::{Column, ConnectType, Declarations, Expression, Mapping};
 
 use super::framing::Framing;
 use super::metadata_columns::MetadataColumns;
+use super::null_structs::NullStructs;
 use crate::changes::{self, Decimals, Mode};
 use crate::options::{Choice, Flag, Options, Setting, SettingError, Table, Text, settings};
 
@@ -22,6 +23,11 @@ settings! { SETTINGS;
     EXPAND: Flag = Flag, "jq.expand", Output,
         "Each output of the expression becomes a row. Otherwise a record with several is rejected. Default: `true` \
          with `defaults=0.3`.";
+    NULL_STRUCTS: Choice<NullStructs> =
+        Choice(&[("keep", NullStructs::Keep), ("fill", NullStructs::Fill), ("fill-nested", NullStructs::FillNested)]),
+        "null.structs" = "keep", Output,
+        "`fill` turns a null struct of a schema into a struct of nulls before jq, for `flatten_keys`. \
+         `fill-nested` spares the outermost structs.";
     SCHEMAS: Choice<Framing> =
         Choice(&[("all", Framing::KeysAndValues), ("values", Framing::Values), ("none", Framing::None)]),
         "schemas" = "all", Output, "The parts of a record that may have a schema id. Other binary data can look like one.";
@@ -60,6 +66,10 @@ pub struct Settings {
     pub(super) subject: Option<String>,
     pub(super) expression: Option<Arc<Expression>>,
     pub(super) expands: bool,
+    /// False if nothing can change a placeholder, or if the expression names it and so handles it itself.
+    pub(super) follows_placeholders: bool,
+    pub(super) null_structs: NullStructs,
+    pub(super) routes_by_field: bool,
     /// The members of Connect's envelope that the expression reads.
     pub(super) envelope_fields: Vec<&'static str>,
     pub(super) metadata: Arc<MetadataColumns>,
@@ -76,13 +86,17 @@ impl Settings {
     pub fn new(options: &mut Options) -> Result<Settings, SettingError> {
         let is_new = options.has_new_defaults();
         let mode = options.peek(&changes::MODE)?.unwrap_or_default();
-        let expression = options.find(&JQ)?.map(|text| Expression::compile(&text)).transpose();
+        let text = options.find(&JQ)?;
+        let expression = text.as_deref().map(Expression::compile).transpose();
         let expression =
             expression.map_err(|error| SettingError::invalid(JQ.name, format!("is invalid: {error}")))?;
         let is_read = |name: &&str| expression.as_ref().is_some_and(|it| it.reads_field(name));
         let metadata = options.find(&METADATA)?.map(|text| MetadataColumns::parse(&text)).transpose()?;
         let declarations = crate::fitting::declarations(options)?;
+        let follows_placeholders = mode != Mode::Append
+            && text.map_or(!declarations.is_empty(), |it| !it.contains(ConnectType::PLACEHOLDER));
         let mut settings = Settings {
+            follows_placeholders,
             framing: options.get(&SCHEMAS)?,
             key_format: options.get(&KEY_FORMAT)?,
             mapping: options.find(&CONNECT_TYPES)?.unwrap_or(if is_new {
@@ -93,8 +107,15 @@ impl Settings {
             subject: options.find(&SUBJECT)?,
             expands: options.find(&EXPAND)?.unwrap_or(is_new)
                 && expression.as_ref().is_some_and(Expression::may_have_several_outputs),
+            null_structs: options.get(&NULL_STRUCTS)?,
+            routes_by_field: ["table", "index"]
+                .iter()
+                .filter_map(|name| options.value(name))
+                .any(|it| it.contains("!{field")),
             envelope_fields: ["schema", "payload"].into_iter().filter(is_read).collect(),
-            expression: expression.map(|it| Arc::new(it.keeping_fractions(is_new))),
+            expression: expression.map(|it| {
+                Arc::new(it.keeping_fractions(is_new).following_placeholders(follows_placeholders))
+            }),
             metadata: Arc::new(metadata.unwrap_or_default()),
             declared: Arc::new(declarations.columns(&[])),
             declarations: Arc::new(declarations),

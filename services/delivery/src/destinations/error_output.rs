@@ -52,6 +52,9 @@ impl ErrorOutput {
                 .map_err(|why| SettingError::ErrorPrefix(Box::new(why)))
         };
         let prefixes = [parse(OF_TRANSFORM)?, parse(&options.get(&TYPE)?)?];
+        for prefix in &prefixes {
+            context.allowed.check_below(&url, &[prefix.fixed_directory()])?;
+        }
         let bucket = objects::shared_bucket(&url, &objects::credentials(&mut all), context)?;
         Ok(Box::new(ErrorOutput {
             destination,
@@ -89,6 +92,10 @@ impl Destination for ErrorOutput {
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
         self.destination.preview(batch)
+    }
+
+    fn check<'a>(&'a mut self, next: &'a Plan) -> BoxFuture<'a, Result<(), Failure>> {
+        self.destination.check(next)
     }
 
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {

@@ -9,6 +9,7 @@ mod catalog;
 mod creation;
 mod files;
 mod history;
+mod inference;
 mod note;
 mod origin;
 mod preview;
@@ -162,8 +163,7 @@ impl Iceberg {
 
     /// Returns the rejections if the batch needs no table.
     async fn create(&mut self, batch: &Batch) -> Result<Option<Vec<Rejection>>, Failure> {
-        self.settings.check_creation()?;
-        match creation::start(&self.settings, batch, batch.stops_at_rejection).await {
+        match creation::start(&self.settings, batch, batch.stops_at_rejection).await? {
             Start::Table(table) => Ok(self.table.create(table).await.map(|()| None)?),
             Start::Nothing(rejections, deletes) => {
                 self.early.extend(deletes.into_iter().take(EARLY_DELETES_MAX - self.early.len()));
@@ -205,12 +205,12 @@ impl Iceberg {
             Some(earlier) => earlier.written,
             None => match written::write(&target, &self.table, &self.early, &indexes).await? {
                 Outcome::Written(written) => written,
-                Outcome::NeedsRewrite(schema) => {
+                Outcome::NeedsRewrite(schema, guesses) => {
                     tracing::info!(
                         delivery = self.name,
                         "rewriting an Iceberg table to change the type of a column"
                     );
-                    Box::pin(self.table.replace_columns(base, &schema)).await?;
+                    Box::pin(self.table.replace_columns(base, &schema, guesses)).await?;
                     return Ok(None);
                 }
             },

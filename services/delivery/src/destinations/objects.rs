@@ -7,6 +7,7 @@ mod file;
 mod store;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bucket::Bucket;
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use rows::{COLUMNS_MAX, Column, Expression, Row, RowError, Value};
 
 use super::payload::{self, Payload, batch_id, derived_id};
 use super::template::Template;
+use crate::allowed::AllowedDestinations;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Context, Destination, Failure, Forecast, ForecastColumn, Rejection};
 use crate::fitting;
@@ -86,7 +88,9 @@ pub fn open(
     let mut name = String::new();
     escape(&context.name, &mut name);
     name.truncate(NAME_BYTES_MAX);
-    let layout = Layout { name, prefix, prefix_fields, extension, format, payload };
+    let allowed = Arc::clone(&context.allowed);
+    let layout =
+        Layout { url: url.to_owned(), allowed, name, prefix, prefix_fields, extension, format, payload };
     Ok(Box::new(Objects {
         bucket,
         entropy: context.host.entropy().clone(),
@@ -117,6 +121,10 @@ pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template
         return Err(SettingError::invalid("prefix", "is too long for the key of an object"));
     }
     Ok(template)
+}
+
+fn directory_of(prefix: &str) -> &str {
+    prefix.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 fn is_too_long(prefix: &str) -> bool {
@@ -154,6 +162,8 @@ struct Objects {
 
 /// Decides the keys and the content of the objects.
 struct Layout {
+    url: String,
+    allowed: Arc<AllowedDestinations>,
     name: String,
     prefix: Template,
     /// Computes the fields for the prefix from a row.
@@ -205,7 +215,10 @@ impl Layout {
                 Ok(false) => {}
                 Ok(true) => match groups.get_mut(&prefix) {
                     Some(group) => group.push(index),
-                    None => drop(groups.insert(prefix.clone(), vec![index])),
+                    None => match self.allowed.check_below(&self.url, &[directory_of(&prefix)]) {
+                        Ok(()) => drop(groups.insert(prefix.clone(), vec![index])),
+                        Err(why) => rejections.push(Rejection { index, reason: why.to_string() }),
+                    },
                 },
                 Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
             }

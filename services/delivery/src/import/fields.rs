@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::flow::{Flow, Key, identifier, quoted};
 use super::transforms::{Parameters, TransformError};
 
-const TO_NUMBER: &str = "if . == true then 1 elif . == false then 0 else tonumber end";
+/// Connect counts a date, whose text has 10 signs, in days, and other times in milliseconds.
+const TO_NUMBER: &str = "if . == true then 1 elif . == false then 0 else \
+    (tomillis / if length == 10 then 86400000 else 1 end)? // tonumber end";
 const TO_BOOLEAN: &str =
     r#"if type == "number" then trunc != 0 else tostring | ascii_downcase == "true" end"#;
-const EMPTY_VALUE: &str = r#"{"string": "", "number": 0, "boolean": false, "array": [], "object": {}}[type]"#;
 
 /// The fields that a delivery adds, or reads as the key, after jq.
 fn late_fields(flow: &Flow) -> impl Iterator<Item = &String> {
@@ -90,12 +91,13 @@ pub(super) fn insert(own: &mut Parameters, flow: &mut Flow) -> Result<(), Transf
 pub(super) fn mask(own: &mut Parameters, flow: &mut Flow) -> Result<(), TransformError> {
     let filter = match own.take("replacement").map(|it| quoted(&it)) {
         Some(text) => format!(r#"if type == "number" then {text} | tonumber else {text} end"#),
-        None => EMPTY_VALUE.to_owned(),
+        None => "zero".to_owned(),
     };
     own.list("fields").iter().try_for_each(|field| update(flow, field, &filter))
 }
 
 pub(super) fn cast(own: &mut Parameters, flow: &mut Flow) -> Result<(), TransformError> {
+    flow.has_cast = true;
     let to_integer = format!("{TO_NUMBER} | trunc");
     for (field, target) in own.pairs("spec")? {
         let (kind, filter) = match target.to_lowercase().as_str() {
@@ -114,6 +116,7 @@ pub(super) fn cast(own: &mut Parameters, flow: &mut Flow) -> Result<(), Transfor
 }
 
 pub(super) fn flatten(own: &mut Parameters, flow: &mut Flow) {
+    flow.null_structs = if flow.unwrap.is_some() || flow.hides_tombstones { "fill-nested" } else { "fill" };
     let delimiter = own.take_even_empty("delimiter");
     flow.steps.push(format!("flatten_keys({})", quoted(delimiter.as_deref().unwrap_or("."))));
 }

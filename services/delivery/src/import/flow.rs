@@ -29,6 +29,9 @@ pub(super) struct Flow {
     pub(super) types: BTreeMap<String, &'static str>,
     /// The parts of `metadata.columns`, by field. The steps cannot see them.
     pub(super) metadata: BTreeMap<String, &'static str>,
+    /// The setting `null.structs`, or empty.
+    pub(super) null_structs: &'static str,
+    pub(super) has_cast: bool,
     pub(super) drops_tombstones: bool,
     /// A step skips records that a transform would turn into tombstones.
     pub(super) hides_tombstones: bool,
@@ -59,6 +62,8 @@ impl Flow {
             steps: Vec::new(),
             types: BTreeMap::new(),
             metadata: BTreeMap::new(),
+            null_structs: "",
+            has_cast: false,
             drops_tombstones: false,
             hides_tombstones: false,
             differences: Vec::new(),
@@ -159,6 +164,9 @@ impl Flow {
                 "value.converter",
                 "transforms get text or bytes from it, but jq gets decoded JSON",
             );
+        }
+        if self.may_have_schemas() {
+            work.set("null.structs", self.null_structs);
         }
         self.differences.iter().for_each(|text| work.differs("transforms", *text));
         self.topics.finish(work);

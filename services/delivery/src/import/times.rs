@@ -96,13 +96,13 @@ pub(super) fn convert(own: &mut Parameters, flow: &mut Flow) -> Result<(), Trans
         _ => return Err(invalid("target.type")),
     };
     let parse = match pattern {
-        Some(_) => format!("(fromdate({})? // fromdate)", format(true)?),
-        None => "fromdate".to_owned(),
+        Some(_) => format!("(fromdate({}) * 1000 | round)? // tomillis", format(true)?),
+        None => "tomillis".to_owned(),
     };
     fields::update(
         flow,
         &field,
-        &format!(r#"if type == "number" then {from_number} else {parse} * 1000 | round end{result}"#),
+        &format!(r#"if type == "number" then {from_number} else {parse} end{result}"#),
     )?;
     flow.types.insert(field, kind);
     Ok(())

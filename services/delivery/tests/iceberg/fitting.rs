@@ -15,14 +15,14 @@ fn a_row_is_stored_with_its_misfits_in_the_overflow_column() {
         let mut destination = open(&[NEW], &context);
         let values = [
             json!({"id": 1, "n": 1}),
-            json!({"ID": 2, "n": 1.5}),
+            json!({"ID": 2, "n": "x"}),
             json!({"Id": 3, "_deleted": true}),
             json!({"id": 4, "_kafka_offset": 9}),
         ];
         for (number, value) in (0..).zip(values) {
             assert_eq!(destination.write(&one(number, value)).await, Ok(Vec::new()));
         }
-        let rows = ["1 null", r#"2 {"n":1.5}"#, r#"3 {"_deleted":true}"#, r#"4 {"_kafka_offset":9}"#];
+        let rows = ["1 null", r#"2 {"n":"x"}"#, r#"3 {"_deleted":true}"#, r#"4 {"_kafka_offset":9}"#];
         assert_eq!(read(&context, &["id", "_overflow"]).await, rows);
     });
 }

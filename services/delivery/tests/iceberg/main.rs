@@ -5,6 +5,7 @@ mod catalog;
 mod changes;
 mod columns;
 mod fitting;
+mod inference;
 mod lake;
 mod maintenance;
 mod readers;

@@ -7,6 +7,7 @@ use delivery::destination::Destination;
 use serde_json::{Value, json};
 
 use crate::columns::{CHANGED_ROWS, COPY, change_types};
+use crate::inference::{PRICES, add_prices};
 use crate::lake::{Lake, read};
 use crate::support::{batch, batch_of, context, record};
 use crate::{indexes, open};
@@ -75,6 +76,10 @@ async fn the_catalog_accepts_replaced_columns_and_removed_schemas(lake: &mut Lak
         let expected =
             if reader == "clickhouse" { "1=7=1.25 2=b=1.2345 3=3=3 x=c=0.0001" } else { CHANGED_ROWS };
         assert_eq!(lake.read(reader, "a.retyped", "id,code,price", "true"), expected, "{reader}");
+    }
+    add_prices(&mut *lake.open("a.guessed", &COPY)).await;
+    for reader in ["spark", "pyiceberg", "duckdb"] {
+        assert_eq!(lake.read(reader, "a.guessed", "id,price", "true"), PRICES, "{reader}");
     }
 }
 

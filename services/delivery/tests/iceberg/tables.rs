@@ -196,3 +196,15 @@ fn a_location_outside_of_the_allowed_list_and_a_rollback_stop_the_delivery() {
         }
     });
 }
+
+#[test]
+fn a_missing_table_rejects_the_records_if_their_field_has_named_it() {
+    simulate(1, |_, context| async move {
+        let mut destination = open(&[("table.create", "false")], &context);
+        let mut batch = batch_of(0, 0, &["{}", "{}"]);
+        assert!(destination.write(&batch).await.is_err());
+        batch.is_sparse = true;
+        assert_eq!(indexes(&destination.preview(&batch).await.unwrap().rejections), [0, 1]);
+        assert_eq!(indexes(&destination.write(&batch).await.unwrap()), [0, 1]);
+    });
+}

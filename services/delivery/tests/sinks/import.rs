@@ -6,6 +6,7 @@ use delivery::batch::{Decoded, Decoder};
 use delivery::decoding::Decoding;
 use delivery::definition::Definition;
 use delivery::import::{self, Imported, Request, Severity};
+use serde_json::json;
 
 use crate::support;
 
@@ -260,18 +261,22 @@ insert.mode=upsert; pk.mode=record_key; transforms=a,b; a.type=ExtractNewRecordS
 {"before":null,"after":{"id":1,"x":2},"op":"c"}
 {"before":null,"after":{"id":1},"op":"c"}"#;
 
+async fn transformed(base: &str, more: &str, value: &str) -> String {
+    let definition = opened(&imported(base, more));
+    let records = [support::record(0, 7, None, Some(value))];
+    let decoder = Decoding::new("t", definition.decoding, None).decoder(&records).await.unwrap();
+    match decoder.value(&records[0]) {
+        Ok(Decoded::Row { row, .. }) => rows::Value::Struct(row).to_json(),
+        Ok(_) => "skipped".to_owned(),
+        Err(why) => why.to_string(),
+    }
+}
+
 #[tokio::test]
 async fn transforms_give_the_values_that_connect_gives() {
     let mut wrong = Vec::new();
     for case in TRANSFORMS.lines().collect::<Vec<_>>().chunks(3) {
-        let definition = opened(&imported(&format!("{JDBC}; transforms=a"), case[0]));
-        let records = [support::record(0, 7, None, Some(case[1]))];
-        let decoder = Decoding::new("t", definition.decoding, None).decoder(&records).await.unwrap();
-        let row = match decoder.value(&records[0]) {
-            Ok(Decoded::Row { row, .. }) => rows::Value::Struct(row).to_json(),
-            Ok(_) => "skipped".to_owned(),
-            Err(why) => why.to_string(),
-        };
+        let row = transformed(&format!("{JDBC}; transforms=a"), case[0], case[1]).await;
         wrong.extend((row != case[2]).then(|| format!("{}: {row}", case[0])));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -342,4 +347,35 @@ fn a_connector_is_found_however_it_was_saved() {
     assert_eq!(read(config.as_bytes(), Some("a")).unwrap(), expected);
     assert_eq!(read(b"\n{\"a\":\nhunter2}", None).unwrap_err(), "line 3 is not valid in a JSON file");
     assert!(read("{\"a\":".repeat(10_000).as_bytes(), None).is_err());
+}
+
+#[tokio::test]
+async fn transforms_take_the_times_and_null_structs_of_a_schema() {
+    let named = |name: &str| json!({"field": "a", "name": name});
+    let date = named("org.apache.kafka.connect.data.Date");
+    let timestamp = named("org.apache.kafka.connect.data.Timestamp");
+    let micros = named("io.debezium.time.MicroTimestamp");
+    let nanos = named("io.debezium.time.NanoTime");
+    let nested = json!({"field": "a", "fields": [{"field": "b", "fields": [date]}]});
+    let unix = "TimestampConverter$Value; b.field=a; b.target.type=unix";
+    let text = "TimestampConverter$Value; b.field=a; b.target.type=string; b.format=dd.MM.yyyy";
+    for (transform, field, value, expected) in [
+        (unix, &date, Some(1), r#"{"a":86400000}"#),
+        (unix, &micros, Some(1999), r#"{"a":1}"#),
+        (unix, &nanos, Some(2_000_001), r#"{"a":2}"#),
+        (text, &micros, Some(0), r#"{"a":"01.01.1970"}"#),
+        ("Cast$Value; b.spec=a:int64", &timestamp, Some(1500), r#"{"a":1500}"#),
+        ("Cast$Value; b.spec=a:int32", &date, Some(19_000), r#"{"a":19000}"#),
+        ("MaskField$Value; b.fields=a", &timestamp, Some(1500), r#"{"a":"1970-01-01T00:00:00Z"}"#),
+        ("Flatten$Value", &nested, None, r#"{"a.b.a":null}"#),
+    ] {
+        let flat = json!({"schema": {"fields": [field]}, "payload": {"a": value}});
+        let settings = format!("transforms=b; b.type={transform}");
+        assert_eq!(transformed(DEBEZIUM, &settings, &flat.to_string()).await, expected);
+        let rows = ["before", "after"].map(|name| json!({"field": name, "fields": [field]}));
+        let event = json!({"schema": {"fields": rows}, "payload": {"after": {"a": value}, "before": null}});
+        let settings = format!("{settings}; transforms=a,b; a.type=ExtractNewRecordState");
+        let expected = format!(r#"{{"after":{expected},"before":null}}"#);
+        assert_eq!(transformed(DEBEZIUM, &settings, &event.to_string()).await, expected);
+    }
 }

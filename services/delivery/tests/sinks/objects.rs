@@ -399,3 +399,20 @@ async fn a_column_with_only_nulls_has_the_type_of_its_schema() {
     let (files, _) = written(&[("format", "parquet")], &batch).await;
     assert_eq!(rows::ParquetReader::all(files[0].1.clone()).unwrap().columns()[0].kind, Type::String);
 }
+
+#[tokio::test]
+async fn the_prefix_of_another_user_rejects_a_record_and_is_refused_for_errors() {
+    let store = SimStore::new(1);
+    let allowed = context(&["s3://lake", "s3://lake/bob users=User:bob"]).allowed;
+    let context = Context { allowed, ..simulated(&store) };
+    let mut destination = open(objects::open, "s3://lake", &[("prefix", "!{field:k}/")], &context);
+    let rejections = destination.write(&batch_of(0, 0, &[r#"{"k":"bob"}"#, r#"{"k":"bobby"}"#])).await;
+    assert_eq!((indexes(&rejections.unwrap()), store.keys().len()), (vec![0], 1));
+    for prefix in ["bob/", "bobby/"] {
+        let settings =
+            [("topic", "t"), ("to", "s3://lake"), ("error.output", "s3://lake"), ("error.prefix", prefix)];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let definition = delivery::definition::Definition::parse("d", &settings).unwrap();
+        assert_eq!(delivery::destinations::open(&definition, &context).is_ok(), prefix == "bobby/");
+    }
+}

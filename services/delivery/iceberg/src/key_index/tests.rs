@@ -25,6 +25,7 @@ fn with_table<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Table) 
         let mut table = Table::at(environment, "s3://lake/t");
         table.load().await.unwrap();
         let new = NewTable {
+            guesses: crate::Guesses::default(),
             columns: vec![Column::new("id", Type::Long), Column::new("text", Type::String)],
             key: Vec::new(),
             has_identifier_fields: false,

@@ -89,7 +89,12 @@ impl Table {
                 break;
             }
             let added = round.added.iter().collect();
-            let commit = Commit { added, removed: round.removed.clone(), ..Commit::new(COMPACTION, &schema) };
+            let commit = Commit {
+                added,
+                removed: round.removed.clone(),
+                guesses: Some(base.guesses()),
+                ..Commit::new(COMPACTION, &schema)
+            };
             if self.commit(&base, commit).await? {
                 break;
             }

@@ -150,6 +150,7 @@ impl Change<'_> {
 
     /// If a fixed column has another type than the schema, the values decide whether a row fits.
     fn merge(&mut self, draft: &mut Draft, kind: &Type, depth: usize) -> Result<(), Fault> {
+        draft.guess = None;
         if !draft.is_fixed {
             self.reshape(draft, Shape::of_type(kind), depth)?;
             draft.is_declared = true;

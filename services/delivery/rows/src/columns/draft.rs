@@ -1,5 +1,6 @@
 //! A column whose type may still change, and the values that it holds as it is.
 
+use super::Guess;
 use crate::column::{Named, PRECISION_MAX, find_from, is_same_name};
 use crate::number::{DOUBLE_INTEGER_MAX, is_short};
 use crate::{Column, Row, Type, Value};
@@ -13,6 +14,10 @@ pub(super) struct Draft {
     pub(super) is_declared: bool,
     /// It holds an integer that a double cannot hold.
     pub(super) has_large_integer: bool,
+    /// A part of a value has had no place in it.
+    pub(super) has_misfit: bool,
+    /// Only of a fixed column.
+    pub(super) guess: Option<Guess>,
     pub(super) shape: Shape,
     pub(super) children: Vec<Draft>,
 }
@@ -103,7 +108,9 @@ impl Draft {
             Shape::Map => Type::Map(Box::new([child(0), child(1)])),
             Shape::Struct => Type::Struct(self.children.iter().map(Draft::to_column).collect()),
         };
-        Column { name: self.name.clone(), kind, id: self.id }
+        // Iceberg cannot replace the element of a list alone.
+        let is_replaced = matches!(&kind, Type::List(element) if element.id.is_none());
+        Column { name: self.name.clone(), kind, id: self.id.filter(|_| !is_replaced) }
     }
 
     /// The type without its children, for messages.
@@ -129,6 +136,9 @@ impl Draft {
 
     /// Whether the value needs no change.
     pub(super) fn holds(&self, value: &Value) -> bool {
+        if let Some(guess) = self.guess {
+            return guess.holds(value);
+        }
         let children = &self.children;
         match (&self.shape, value) {
             (_, Value::Null)

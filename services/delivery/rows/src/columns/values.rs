@@ -95,6 +95,13 @@ impl Change<'_> {
     }
 
     fn fit<'a>(&mut self, draft: &mut Draft, value: &mut Value<'a>, depth: usize) -> Rest<'a> {
+        self.revise(draft, value);
+        let rest = self.place(draft, value, depth);
+        draft.has_misfit |= !matches!(rest, Ok(Value::Null));
+        rest
+    }
+
+    fn place<'a>(&mut self, draft: &mut Draft, value: &mut Value<'a>, depth: usize) -> Rest<'a> {
         if value.is_null() || (matches!(draft.shape, Shape::Primitive(_)) && draft.holds(value)) {
             return Ok(Value::Null);
         }
@@ -205,7 +212,7 @@ impl Change<'_> {
     }
 
     /// The overflow column is the better place for a nested value, because it does not look like a string there.
-    fn converted(&self, value: &Value<'_>, kind: &Type) -> Option<Value<'static>> {
+    pub(super) fn converted(&self, value: &Value<'_>, kind: &Type) -> Option<Value<'static>> {
         if self.rules.converts && !(is_nested(value) && self.rules.overflow.is_some()) {
             return value.converted(kind);
         }

@@ -87,6 +87,7 @@ impl Size {
 
 pub(super) struct Machine<'a> {
     budget: usize,
+    pub(super) follows_placeholders: bool,
     pub(super) variables: Vec<(&'a str, Rc<Value<'a>>)>,
     pub(super) keeps_fractions: bool,
 }
@@ -96,6 +97,7 @@ impl<'a> Machine<'a> {
         Machine {
             budget: (BUDGET_MIN + BUDGET_PER_INPUT * size.cost()).min(BUDGET_MAX),
             variables: Vec::new(),
+            follows_placeholders: false,
             keeps_fractions,
         }
     }

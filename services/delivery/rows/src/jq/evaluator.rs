@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::budget::{Machine, Outcome, STEP, Stop};
 use super::compiler::{Node, Operation};
 use super::operators::is_true;
-use crate::Value;
+use crate::{ConnectType, Value};
 
 pub(super) type Outputs<'v, 'a> = Vec<Cow<'v, Value<'a>>>;
 
@@ -28,6 +28,7 @@ impl<'a> Machine<'a> {
     ) -> Outcome {
         self.pay(STEP)?;
         match node {
+            _ if self.has_unchanged_output(node, input) => out.push(Cow::Borrowed(input)),
             Node::Identity => out.push(Cow::Borrowed(input)),
             Node::Constant(value) => out.push(Cow::Borrowed(value)),
             Node::Variable(name, filter) => {
@@ -53,7 +54,7 @@ impl<'a> Machine<'a> {
                 outcome
             })?,
             Node::If(nodes) => self.each(&nodes[0], input, |machine, test| {
-                machine.run(&nodes[if is_true(&test) { 1 } else { 2 }], input, out)
+                machine.run(&nodes[if machine.condition(&test)? { 1 } else { 2 }], input, out)
             })?,
             Node::Alternative(nodes) => self.alternative(nodes, input, out)?,
             Node::Try(body, handler) => self.attempt(body, handler.as_deref(), input, out)?,
@@ -177,6 +178,7 @@ impl<'a> Machine<'a> {
         out: &mut Outputs<'v, 'a>,
     ) -> Outcome {
         match key {
+            _ if self.is_placeholder(target) => out.push(Cow::Borrowed(target)),
             Some(key) => out.push(self.index(target, key)?.map_or(Cow::Owned(Value::Null), Cow::Borrowed)),
             None => out.extend(self.items(target)?.into_iter().map(Cow::Borrowed)),
         }
@@ -205,7 +207,11 @@ impl<'a> Machine<'a> {
         loop {
             self.pay(STEP + nodes.len())?;
             let arguments: Vec<&Value> = ranges.iter().map(|(at, _)| &*values[*at]).collect();
-            out.push(Cow::Owned(self.operate(operation, input, &arguments)?));
+            out.push(Cow::Owned(if self.has_unchanged_result(operation, nodes, input, &arguments)? {
+                Value::String(ConnectType::PLACEHOLDER.into())
+            } else {
+                self.operate(operation, input, &arguments)?
+            }));
             let advance = |(at, range): &mut (usize, std::ops::Range<usize>)| {
                 *at = if *at + 1 < range.end { *at + 1 } else { range.start };
                 *at > range.start

@@ -61,6 +61,7 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
         ("strftime", 1) => |machine, input, with| machine.format_time(input, with[0]),
         ("todate", 0) => |machine, input, _| machine.format_rfc3339(input),
         ("fromdate", 0 | 1) => |machine, input, with| machine.parse_time(input, with.first().copied()),
+        ("tomillis", 0) => |machine, input, _| machine.millis(input),
         ("error", 1) => |machine, _, with| error(machine.text(with[0])?),
         _ => return None,
     })
@@ -73,6 +74,7 @@ fn of_other_types(name: &str, arguments: usize) -> Option<Function> {
                 ["null", "boolean", "number", "string", "array", "object"][class(input) as usize].into(),
             ))
         },
+        ("zero", 0) => |_, input, _| Ok(zero(input)),
         ("length", 0) => |machine, input, _| machine.length(input),
         ("floor", 0) => |machine, input, _| machine.round(input, f64::floor, |_, _| false),
         ("ceil", 0) => |machine, input, _| machine.round(input, f64::ceil, |rest, _| rest > 0),
@@ -128,6 +130,26 @@ fn of_other_types(name: &str, arguments: usize) -> Option<Function> {
         },
         _ => return None,
     })
+}
+
+fn zero(like: &Value<'_>) -> Value<'static> {
+    match *like {
+        Value::Null => Value::Null,
+        Value::Boolean(_) => Value::Boolean(false),
+        Value::Long(_) => Value::Long(0),
+        Value::Float(_) => Value::Float(0.0),
+        Value::Double(_) | Value::Number(_) => Value::Double(0.0),
+        Value::Decimal { scale, .. } => Value::Decimal { unscaled: 0, scale },
+        Value::Date { .. } => Value::Date { days: 0 },
+        Value::Time { .. } => Value::Time { micros: 0 },
+        Value::Timestamp { has_zone, .. } => Value::Timestamp { micros: 0, has_zone },
+        Value::String(_) => string(""),
+        Value::Uuid(_) => Value::Uuid([0; 16]),
+        Value::Bytes(_) => Value::Bytes(Vec::new().into()),
+        Value::List(_) => Value::List(Vec::new()),
+        Value::Map(_) => Value::Map(Vec::new()),
+        Value::Struct(_) => Value::Struct(Vec::new()),
+    }
 }
 
 fn list<'v, 'a>(value: &'v Value<'a>) -> Outcome<&'v [Value<'a>]> {

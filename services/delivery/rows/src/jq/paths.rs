@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::budget::{Machine, Outcome, STEP, TOO_DEEP, error};
 use super::compiler::Node;
 use super::evaluator::caught;
-use super::operators::{integer, is_true};
+use super::operators::integer;
 use crate::value::DEPTH_MAX;
 use crate::{Row, Value};
 
@@ -191,7 +191,9 @@ impl<'a> Machine<'a> {
                 }
             }
             Node::If(nodes) => self.each(&nodes[0], input, |machine, test| {
-                places.extend(machine.places(&nodes[if is_true(&test) { 1 } else { 2 }], from.clone())?);
+                places.extend(
+                    machine.places(&nodes[if machine.condition(&test)? { 1 } else { 2 }], from.clone())?,
+                );
                 Ok(())
             })?,
             Node::Select { target, key, is_optional } => {

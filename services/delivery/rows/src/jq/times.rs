@@ -20,7 +20,29 @@ fn parse_with(format: &str, text: &str) -> Option<i128> {
     Some(parts.to_datetime().ok()?.duration_since(EPOCH).as_nanos() - offset * NANOS_PER_SECOND)
 }
 
+fn parse_in_utc(text: &str) -> Option<i128> {
+    parse_timestamp(text)
+        .or_else(|| temporal::parse_local_timestamp(text))
+        .or_else(|| temporal::parse_local_timestamp(&format!("{text}T00:00")))
+}
+
 impl<'a> Machine<'a> {
+    /// Since 1970, or for a time since midnight.
+    pub(super) fn millis(&mut self, input: &Value) -> Outcome<Value<'a>> {
+        let millis = match *input {
+            Value::Date { days } => Some(i64::from(days) * 86_400_000),
+            Value::Time { micros } | Value::Timestamp { micros, .. } => Some(micros.div_euclid(1000)),
+            _ => {
+                let text = self.string(input)?;
+                parse_in_utc(&text)
+                    .or_else(|| temporal::parse_time(&text))
+                    .map(|nanos| nanos.div_euclid(1_000_000) as i64)
+            }
+        };
+        millis
+            .map_or_else(|| error("a string is not a date, a time or a timestamp"), |it| Ok(Value::Long(it)))
+    }
+
     /// The seconds since 1970.
     pub(super) fn parse_time(&mut self, input: &Value, format: Option<&Value>) -> Outcome<Value<'a>> {
         let text = self.string(input)?;
@@ -38,9 +60,7 @@ impl<'a> Machine<'a> {
         self.pay_for(input)?;
         self.pay(STEP)?;
         let nanos = match input.string_form() {
-            Some(text) => parse_timestamp(&text)
-                .or_else(|| temporal::parse_local_timestamp(&text))
-                .or_else(|| temporal::parse_local_timestamp(&format!("{text}T00:00"))),
+            Some(text) => parse_in_utc(&text),
             None => input.rounded_unscaled(9),
         };
         let time = nanos.and_then(temporal::format_timestamp);

@@ -64,6 +64,28 @@ impl ConnectType {
     /// What Debezium sends instead of a large value that an update has not changed.
     pub const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
+    /// The placeholder of an array of integers has one byte in each item. The items may since have got another type.
+    pub fn is_placeholder_list(items: &[Value<'_>]) -> bool {
+        use ConnectType::{Duration, Time, Timestamp};
+        use TimeUnit::{Micros, Nanos};
+        let is_byte = |(item, byte): (&Value<'_>, u8)| match *item {
+            Value::Date { days } => days == i32::from(byte),
+            Value::Time { micros } | Value::Timestamp { micros, .. } => {
+                [1, 1000, 1_000_000].iter().any(|unit| micros == i64::from(byte) * unit)
+            }
+            Value::List(_) | Value::Map(_) | Value::Struct(_) => false,
+            _ => {
+                let texts = [Time(Nanos), Timestamp(Nanos), Duration(Micros), Duration(Nanos)];
+                item.text().parse::<f64>() == Ok(f64::from(byte))
+                    || texts
+                        .iter()
+                        .filter_map(|it| it.read_integer(byte.into()))
+                        .any(|it| it.as_str() == item.as_str())
+            }
+        };
+        items.len() == Self::PLACEHOLDER.len() && items.iter().zip(Self::PLACEHOLDER.bytes()).all(is_byte)
+    }
+
     pub(super) fn named<'p>(name: &str, parameter: impl Fn(&str) -> Option<&'p str>) -> Option<ConnectType> {
         use TimeUnit::{Micros, Millis, Nanos};
         Some(match name.strip_prefix("io.debezium.").or_else(|| name.strip_prefix("org.apache.kafka."))? {

@@ -21,7 +21,7 @@ pub(super) struct Appends<'a> {
     pub(super) files: BTreeMap<Partition, ParquetWriter>,
     pub(super) rejections: Vec<Rejection>,
     target: &'a Target<'a>,
-    shape: Shape<'a>,
+    pub(super) shape: Shape<'a>,
     /// The schemas of records that add nothing to the table. The decoder limits their number.
     known_schemas: Vec<&'a [Column]>,
     bytes_left: usize,
@@ -50,7 +50,7 @@ impl<'a> Appends<'a> {
                 let Change::Append { mut row, columns } = change else { return Ok(true) };
                 let pushed = appends.add(index, &mut row, columns);
                 rows::drop_row(row);
-                pushed
+                pushed.inspect(|_| appends.shape.count(record))
             });
             match pushed {
                 Ok(true) => {}
@@ -79,7 +79,10 @@ impl<'a> Appends<'a> {
             }
         }
         let length = row.len();
-        if let Ok(is_pushed) = check_reserved(row).and_then(|()| self.push(index, row)) {
+        // The writer would take a value that contradicts a guess.
+        if !self.shape.inference.has_guesses()
+            && let Ok(is_pushed) = check_reserved(row).and_then(|()| self.push(index, row))
+        {
             return Ok(is_pushed);
         }
         row.truncate(length);

@@ -10,7 +10,7 @@ use super::settings::Settings;
 use super::shape::Shape;
 use crate::batch::{Batch, share_thread};
 use crate::changes::{Change, Mode, Position};
-use crate::destination::Rejection;
+use crate::destination::{Failure, Rejection};
 
 /// The deletes that arrived before the table existed, by partition and offset. A truncate has no key.
 pub(super) type EarlyDeletes = BTreeMap<(i32, i64), (Option<Row<'static>>, Position)>;
@@ -28,6 +28,8 @@ struct Creation<'a> {
     shape: Shape<'a>,
     time_types: TimeTypes,
     has_rows: bool,
+    /// The number of columns before those of the origin.
+    leading_columns: usize,
 }
 
 impl<'a> Creation<'a> {
@@ -64,8 +66,27 @@ impl<'a> Creation<'a> {
         }
         self.shape.follow(&mut row, schema);
         self.shape.fit(&mut row, schema, has_schema)?;
+        if !self.has_rows || !self.settings.settles_types {
+            self.leading_columns = self.shape.columns.len();
+        }
         self.has_rows = true;
         Ok(())
+    }
+
+    fn into_table(self) -> NewTable<'a> {
+        let Creation { settings, shape, time_types, leading_columns, .. } = self;
+        let length = shape.columns.len();
+        let mut columns = with_origin_columns(shape.columns);
+        columns[leading_columns..].rotate_left(length - leading_columns);
+        NewTable {
+            columns,
+            key: shape.key,
+            has_identifier_fields: settings.has_identifier_fields,
+            properties: &settings.properties,
+            partition_by: &settings.partition_by,
+            time_types,
+            guesses: shape.inference.guesses,
+        }
     }
 }
 
@@ -76,9 +97,21 @@ fn can_start_with_key(settings: &Settings) -> bool {
         && settings.partition_by.roots().next().is_none()
 }
 
-pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: bool) -> Start<'a> {
+pub(super) async fn start<'a>(
+    settings: &'a Settings,
+    batch: &'a Batch,
+    stops: bool,
+) -> Result<Start<'a>, Failure> {
+    match settings.check_creation() {
+        // A field of the records has named the table.
+        Err(why) if batch.is_sparse => {
+            return Ok(Start::Nothing(Rejection::of_all(batch, &why.to_string()), EarlyDeletes::new()));
+        }
+        checked => checked?,
+    }
     let shape = Shape::of_new_table(settings);
-    let mut creation = Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false };
+    let mut creation =
+        Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false, leading_columns: 0 };
     let mut rejections = Vec::new();
     let mut deletes = EarlyDeletes::new();
     for (index, record) in batch.records.iter().enumerate() {
@@ -87,10 +120,14 @@ pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: b
         let added = settings.changes.ordered(&*batch.decoder, record).and_then(|(change, position)| {
             let key = match change {
                 Change::Append { row, columns } => {
-                    return creation.add(&Row::new(), row, columns, has_schema);
+                    return creation
+                        .add(&Row::new(), row, columns, has_schema)
+                        .map(|()| creation.shape.count(record));
                 }
                 Change::Upsert { key, row, columns, .. } => {
-                    return creation.add(&key, row, columns, has_schema);
+                    return creation
+                        .add(&key, row, columns, has_schema)
+                        .map(|()| creation.shape.count(record));
                 }
                 Change::Skip => return Ok(()),
                 Change::Delete { key } | Change::Move { from: key, .. } => {
@@ -116,14 +153,7 @@ pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: b
         let _ = creation.add(key, key.clone(), None, true);
     }
     if !creation.has_rows {
-        return Start::Nothing(rejections, deletes);
+        return Ok(Start::Nothing(rejections, deletes));
     }
-    Start::Table(NewTable {
-        columns: with_origin_columns(creation.shape.columns),
-        key: creation.shape.key,
-        has_identifier_fields: settings.has_identifier_fields,
-        properties: &settings.properties,
-        partition_by: &settings.partition_by,
-        time_types: creation.time_types,
-    })
+    Ok(Start::Table(creation.into_table()))
 }

@@ -17,13 +17,10 @@ pub(super) async fn forecast(
 ) -> Result<Forecast, Failure> {
     let (existing, base) = match table.load().await? {
         Some(base) => (base.schema()?.columns, base),
-        None => {
-            settings.check_creation()?;
-            match creation::start(settings, batch, false).await {
-                Start::Table(new) => (Vec::new(), new.preview()?),
-                Start::Nothing(rejections, _) => return Ok(Forecast { rejections, ..Forecast::default() }),
-            }
-        }
+        None => match creation::start(settings, batch, false).await? {
+            Start::Table(new) => (Vec::new(), new.preview()?),
+            Start::Nothing(rejections, _) => return Ok(Forecast { rejections, ..Forecast::default() }),
+        },
     };
     let target = Target { stops: false, ..Target::new(settings, batch, &base)? };
     let indexes: Vec<_> = (0..batch.records.len()).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use iceberg::{Metadata, Partition, Schema, Spec, Table};
+use iceberg::{Guesses, Metadata, Partition, Schema, Spec, Table};
 use rows::{Column, Growth, Row, RowError};
 
 use super::creation::EarlyDeletes;
@@ -64,6 +64,7 @@ impl<'a> Target<'a> {
 
 pub(super) struct Selection {
     pub(super) schema: Schema,
+    pub(super) guesses: Guesses,
     /// In the order of their records.
     pub(super) rows: Vec<Draft>,
     pub(super) partitions: Vec<Partition>,
@@ -105,9 +106,10 @@ impl<'a> Selector<'a> {
                         .collect();
                 }
                 let key = self.shape.key_of(&mut key, &self.key_columns)?;
-                if self.history.is_newer(key, position)
-                    && let Some(kept) = self.kept_values(index, key, position, unchanged)?
-                {
+                if !self.history.is_newer(key, position) {
+                    // As in the first batch of a table, an older change still adds its columns. It is never rejected.
+                    let _ = self.shape.fit(&mut row, columns, self.target.has_schema(index));
+                } else if let Some(kept) = self.kept_values(index, key, position, unchanged)? {
                     let draft = self.draft(index, row, columns, kept)?;
                     self.history.put(key, position, draft);
                 }
@@ -167,6 +169,7 @@ impl<'a> Selector<'a> {
             }
         };
         let partition = self.shape.fit_if(&mut row, columns, target.has_schema(index), place)?;
+        self.shape.count(&target.batch.records[index]);
         let overflow = target.settings.fitting.overflow.as_deref();
         self.overflows += usize::from(row.last().is_some_and(|it| Some(&*it.0) == overflow));
         let count = self.numbers.len();
@@ -224,6 +227,7 @@ impl Selection {
         let partitions: BTreeMap<_, _> = numbers.into_iter().map(|(it, number)| (number, it)).collect();
         Selection {
             schema: target.schema.with_columns(shape.columns),
+            guesses: shape.inference.guesses,
             rows,
             partitions: partitions.into_values().collect(),
             effects: history.effects,
@@ -235,6 +239,6 @@ impl Selection {
     /// The columns that the table must be rewritten for.
     pub(super) fn replaced_columns(&self, target: &Target<'_>) -> Vec<&str> {
         let pairs = self.schema.columns.iter().zip(&target.schema.columns);
-        pairs.filter(|(new, old)| new.id != old.id).map(|(new, _)| new.name.as_str()).collect()
+        pairs.filter(|(new, old)| iceberg::is_replaced(old, new)).map(|(new, _)| new.name.as_str()).collect()
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use iceberg::{Maintenance, Metadata, PartitionBy, Schema};
+use iceberg::{Guesses, Maintenance, Metadata, PartitionBy, Schema};
 use rows::{Column, Fitting, Growth, Type};
 
+use super::inference::Inference;
 use crate::changes::{Changes, Mode};
 use crate::destination::Failure;
 use crate::options::{Choice, Flag, Number, Options, Pairs, SettingError, Text, settings};
@@ -23,7 +24,7 @@ settings! { SETTINGS;
         "Adds columns, and widens int, float and decimal. `ignore` drops the fields that have no column.";
     REWRITES: Flag = Flag, "schema.rewrite", Output,
         "Rewrites a table that Weir has created for [other changes of a type](../guides/delivery-iceberg.md#changed-types). \
-         With `defaults=0.3`, it is on unless `mode=append`.";
+         With `defaults=0.3`, it is on, but for `mode=append` only for the guessed types of new columns.";
     COPIES: Choice<bool> = Choice(&[("merge-on-read", false), ("copy-on-write", true)]),
         "write.mode" = "merge-on-read", Operation,
         "Whether a change writes a position delete, or rewrites the file of its row.";
@@ -50,6 +51,9 @@ pub(super) struct Settings {
     pub(super) growth: Growth,
     pub(super) drops_unknown_fields: bool,
     pub(super) rewrites: bool,
+    /// A new column gets its type from its first record, and not from its first batch.
+    pub(super) settles_types: bool,
+    may_guess: bool,
     pub(super) copies_on_write: bool,
     pub(super) maintenance: Option<Maintenance>,
     creates_table: bool,
@@ -81,10 +85,12 @@ impl Settings {
         let evolution = options.get(&EVOLUTION)?;
         let fitting = crate::fitting::read(options)?;
         let changes = Changes::new(options)?;
+        let rewrites = options.find(&REWRITES)?;
+        let settles_types = options.has_new_defaults() && evolution == Evolution::Grow;
         Ok(Settings {
-            rewrites: options
-                .find(&REWRITES)?
-                .unwrap_or(options.has_new_defaults() && changes.mode() != Mode::Append),
+            settles_types,
+            may_guess: settles_types && rewrites != Some(false),
+            rewrites: rewrites.unwrap_or(options.has_new_defaults() && changes.mode() != Mode::Append),
             changes,
             fitting,
             partition_by,
@@ -96,6 +102,14 @@ impl Settings {
             maintenance,
             creates_table: options.get(&CREATES)?,
         })
+    }
+
+    /// For a table that Weir creates or has created.
+    pub(super) fn inference(&self, guesses: Guesses, pinned: impl Iterator<Item = String>) -> Inference {
+        if !self.may_guess {
+            return Inference::default();
+        }
+        Inference::new(guesses, pinned.chain(self.fitting.overflow.clone()).collect())
     }
 
     pub(super) fn is_same_name(&self, column: &str, field: &str) -> bool {

@@ -1,10 +1,12 @@
 //! Fits rows to the columns of a table, and changes the columns in ways that Iceberg or a rewrite accepts.
 
-use iceberg::{Key, Metadata, Schema};
+use iceberg::{Guesses, Key, Metadata, Schema};
 use rows::{Column, Columns, Growth, Row, RowError, Rules, Type, Value};
 
+use super::inference::Inference;
 use super::origin::{ORIGIN, check_reserved, with_origin_columns};
 use super::settings::Settings;
+use crate::batch::Record;
 
 /// The number of record schemas that are recognized without comparing them again.
 const SCHEMAS_MAX: usize = 8;
@@ -18,6 +20,7 @@ pub(super) struct Shape<'a> {
     last_valid: Columns,
     /// New and replaced columns have no id.
     pub(super) columns: Vec<Column>,
+    pub(super) inference: Inference,
     pub(super) has_changed: bool,
     pub(super) key: Vec<String>,
     reserved: Vec<&'a str>,
@@ -38,6 +41,8 @@ impl<'a> Shape<'a> {
             drafts: Columns::default(),
             last_valid: Columns::default(),
             columns: Vec::new(),
+            inference: settings
+                .inference(Guesses::default(), settings.partition_by.sources().map(str::to_owned)),
             key: Vec::new(),
             reserved: ORIGIN.iter().map(|it| it.0).chain(iceberg::RESERVED).collect(),
             may_overflow: true,
@@ -57,7 +62,15 @@ impl<'a> Shape<'a> {
     ) -> Shape<'a> {
         let has_column = |name: &str| schema.columns.iter().any(|it| it.name.eq_ignore_ascii_case(name));
         let free = base.partition_names().chain(iceberg::RESERVED).filter(|name| !has_column(name));
-        let drafts = Columns::existing(&schema.columns, growth);
+        let key: Vec<_> = key.iter().map(|it| it.name.clone()).collect();
+        let pinned = base.pinned_paths(schema);
+        let mut inference = if base.is_own() && growth != Growth::None {
+            settings.inference(base.guesses(), pinned.iter().map(|path| path.join(".")))
+        } else {
+            Inference::default()
+        };
+        let mut drafts = Columns::existing(&schema.columns, growth);
+        inference.restore(&mut drafts, &key);
         Shape {
             settings,
             base: Some(base),
@@ -65,11 +78,12 @@ impl<'a> Shape<'a> {
             last_valid: drafts.clone(),
             drafts,
             columns: schema.columns.clone(),
-            key: key.iter().map(|it| it.name.clone()).collect(),
+            inference,
+            key,
             reserved: free.chain(ORIGIN.iter().map(|it| it.0)).collect(),
             may_overflow: base.is_own() || settings.fitting.overflow.as_deref().is_some_and(has_column),
             follows_types: settings.rewrites && base.is_own(),
-            pinned: base.pinned_columns(schema),
+            pinned: pinned.into_iter().filter_map(|path| path.into_iter().next()).collect(),
             schemas: Vec::new(),
             has_changed: false,
         }
@@ -98,7 +112,10 @@ impl<'a> Shape<'a> {
         }
         if key.len() != columns.len() || columns.iter().any(|it| rows::field(key, &it.name).is_none()) {
             let names: Vec<_> = columns.iter().map(|it| &it.name).collect();
-            return Err(RowError(format!("the key does not have the fields of the table's key, {names:?}")));
+            let own: Vec<_> = key.iter().map(|it| &it.0).collect();
+            return Err(RowError(format!(
+                "the record's key has the fields {own:?}, and the table's key {names:?}; choose one with key.fields"
+            )));
         }
         Key::new(key, columns)
     }
@@ -142,6 +159,7 @@ impl<'a> Shape<'a> {
         // An open column would become JSON if an earlier schema came after a later one.
         if has_replaced || !casts.is_empty() {
             self.drafts = Columns::existing(&self.columns, self.growth);
+            self.inference.restore(&mut self.drafts, &self.key);
             self.last_valid = self.drafts.clone();
         }
         self.has_changed |= has_replaced;
@@ -185,10 +203,22 @@ impl<'a> Shape<'a> {
         let columns = self.drafts.to_vec();
         let accepted =
             self.check(&columns).and(accepted).inspect_err(|_| self.drafts = self.last_valid.clone())?;
+        if self.settings.settles_types {
+            self.drafts.settle();
+            self.has_changed |= self.inference.collect(&mut self.drafts, &self.key);
+        }
         self.last_valid = self.drafts.clone();
         self.has_changed |= self.columns != columns;
         self.columns = columns;
         Ok(accepted)
+    }
+
+    /// Call it for each record that has become a row.
+    pub(super) fn count(&mut self, record: &Record) {
+        if self.inference.count(record) {
+            self.inference.collect(&mut self.drafts, &self.key);
+            self.last_valid = self.drafts.clone();
+        }
     }
 
     fn drop_unknown_fields(&self, row: &mut Row<'_>, columns: &[Column]) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use iceberg::{Commit, DataFile, LogUpdate, Offsets, Removal, Schema, Table};
+use iceberg::{Commit, DataFile, Guesses, LogUpdate, Offsets, Removal, Schema, Table};
 
 use super::appends::Appends;
 use super::creation::EarlyDeletes;
@@ -16,6 +16,7 @@ use crate::destination::{Failure, Rejection};
 #[derive(Default)]
 pub(super) struct Written {
     schema: Schema,
+    guesses: Guesses,
     files: Vec<DataFile>,
     /// The offsets after the records that it covers.
     ends: BTreeMap<i32, i64>,
@@ -26,7 +27,7 @@ pub(super) struct Written {
 pub(super) enum Outcome {
     Written(Box<Written>),
     /// The table must first be rewritten for this schema.
-    NeedsRewrite(Schema),
+    NeedsRewrite(Schema, Guesses),
 }
 
 /// `indexes` are the records that the table lacks.
@@ -74,8 +75,8 @@ async fn attempt(
 ) -> Result<Result<Outcome, Vec<Rejection>>, Failure> {
     let mut files = Files::new(table, target.base);
     let mut written = Box::<Written>::default();
-    if let Some((writers, rejections)) =
-        Appends::encode(target, indexes).await.map(|it| (it.files, it.rejections))
+    if let Some((writers, rejections, guesses)) =
+        Appends::encode(target, indexes).await.map(|it| (it.files, it.rejections, it.shape.inference.guesses))
     {
         if target.stops && !rejections.is_empty() {
             return Ok(Err(rejections));
@@ -84,11 +85,12 @@ async fn attempt(
             files.add(partition, writer).await?;
         }
         written.schema = target.schema.clone();
+        written.guesses = guesses;
         written.rejections = rejections;
     } else {
         let selection = Selection::new(target, table, early, indexes).await;
         if !selection.replaced_columns(target).is_empty() {
-            return Ok(Ok(Outcome::NeedsRewrite(selection.schema)));
+            return Ok(Ok(Outcome::NeedsRewrite(selection.schema, selection.guesses)));
         }
         if target.stops && !selection.rejections.is_empty() {
             return Ok(Err(selection.rejections));
@@ -98,6 +100,7 @@ async fn attempt(
             return Ok(Err(late));
         }
         written.schema = selection.schema;
+        written.guesses = selection.guesses;
         written.effects = selection.effects;
         written.rejections = selection.rejections;
     }
@@ -132,6 +135,8 @@ impl Written {
             && effects.changes.is_empty()
             && !effects.has_truncate()
             && rejections.is_empty()
+            && self.schema.columns == target.schema.columns
+            && self.guesses.columns == target.base.guesses().columns
         {
             return Ok(true);
         }
@@ -149,6 +154,7 @@ impl Written {
             removed: removal.removed,
             offsets: Some(offsets),
             log: target.settings.changes.keeps_positions().then_some(log),
+            guesses: Some(self.guesses.clone()),
             merges_manifests: target.settings.maintenance.is_some(),
         };
         Ok(table.commit(target.base, commit).await?)

@@ -52,6 +52,10 @@ pub(super) fn translate_debezium(work: &mut Translation, flow: &mut Flow) {
     if !work.choice("schema.evolution", &[("none", false), ("validate-only", false), ("basic", true)]) {
         work.set("schema.evolution", "none");
     }
+    if flow.has_cast {
+        flow.differences
+            .push("Cast turns Debezium's times into milliseconds or RFC 3339, whatever their unit");
+    }
     let applies_truncates = work.flag("truncate.enabled");
     let expects_envelopes = !flow.changes_values();
     if expects_envelopes {
