@@ -42,6 +42,8 @@ settings! { SETTINGS;
         "What null does in a column that is not `Nullable`. The default is `default`, and `reject` with `defaults=0.2`.";
 }
 
+const EARLY_DELETES_MAX: usize = 100_000;
+
 pub(crate) const TABLES: &[Table] =
     &[SETTINGS, tables::SETTINGS, changes::SETTINGS, fitting::SETTINGS, endpoint::SETTINGS];
 
@@ -74,6 +76,7 @@ pub fn open(
         is_exactly_once: options.get(&IS_EXACTLY_ONCE)?,
         has_null_as_default: options.find(&HAS_NULL_AS_DEFAULT)?.unwrap_or(options.has_new_defaults()),
         early_truncate: None,
+        early_deletes: Vec::new(),
     }))
 }
 
@@ -89,15 +92,25 @@ struct ClickHouse {
     has_null_as_default: bool,
     /// The last truncate before the table was created.
     early_truncate: Option<Mark>,
+    /// The keys that were deleted before the table existed.
+    early_deletes: Vec<(String, Mark)>,
+}
+
+impl ClickHouse {
+    /// Returns the text of the error.
+    async fn missing_database(&self) -> Result<Option<String>, Failure> {
+        let statement =
+            format!("SELECT name FROM system.databases WHERE name = {}", quoted(&self.database, '\''));
+        let is_missing = self.server.texts(&statement).await?.is_empty();
+        Ok(is_missing.then(|| format!("the database {:?} does not exist", self.database)))
+    }
 }
 
 impl Destination for ClickHouse {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let statement =
-                format!("SELECT name FROM system.databases WHERE name = {}", quoted(&self.database, '\''));
-            if self.server.texts(&statement).await?.is_empty() {
-                return Err(Failure::Refused(format!("the database {:?} does not exist", self.database)));
+            if let Some(reason) = self.missing_database().await? {
+                return Err(Failure::Refused(reason));
             }
             self.describe().await.map(drop)
         })
@@ -105,14 +118,20 @@ impl Destination for ClickHouse {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
+            if batch.is_sparse
+                && let Some(reason) = self.missing_database().await?
+            {
+                return Ok(Rejection::of_all(batch, &reason));
+            }
             let (stored, layout) = self.prepare(batch).await?;
             let mut rejections = Rejections::default();
             let mut records = layout.accepted;
             exclude(batch, layout.rejections, &mut rejections, &mut records);
             if !stored.table.exists() {
-                self.remember_truncates(batch, &records);
+                self.remember_deletions(batch, &records);
             } else if self.is_keyed() {
                 Upserts::new(self, &stored, batch, &mut rejections).write(&records).await?;
+                self.early_deletes = Vec::new();
             } else {
                 self.append(&stored, batch, records, &mut rejections).await?;
             }
@@ -175,6 +194,7 @@ impl ClickHouse {
             let added = match self.rules.changes.change(&*batch.decoder, record) {
                 Ok(Change::Skip) => continue,
                 Ok(Change::Truncate) => Ok(()),
+                Ok(change) if planner.is_early(&change) => Ok(()),
                 Ok(Change::Append { row, columns }) => {
                     planner.add(&Row::new(), &stored.flattened(&self.rules, row), columns, has_schema)
                 }
@@ -198,11 +218,16 @@ impl ClickHouse {
     }
 
     /// Every other change would have created the table.
-    fn remember_truncates(&mut self, batch: &Batch, records: &[usize]) {
+    fn remember_deletions(&mut self, batch: &Batch, records: &[usize]) {
         for record in records.iter().map(|index| &batch.records[*index]) {
-            let Ok((_, position)) = self.rules.changes.ordered(&*batch.decoder, record) else { continue };
-            let mark = Mark::new(&batch.plan, record, position);
-            if mark.compare(self.early_truncate) == Age::Newer {
+            let Ok((change, position)) = self.rules.changes.ordered(&*batch.decoder, record) else {
+                continue;
+            };
+            let mark = Mark::new(batch, record, position);
+            if let Some(key) = self.rules.untyped_key(&change) {
+                let has_room = self.early_deletes.len() < EARLY_DELETES_MAX;
+                self.early_deletes.extend(has_room.then(|| (key.to_owned(), mark.deleting())));
+            } else if mark.compare(self.early_truncate) == Age::Newer {
                 self.early_truncate = Some(mark);
             }
         }

@@ -234,7 +234,7 @@ impl Http {
                     format!("the endpoint rejected the record ({})", self.endpoint.describe(&response));
                 self.requests.divide(None, reason);
             } else {
-                self.check(&id, &response)?;
+                self.check_response(&id, &response)?;
                 self.requests.take();
             }
         }
@@ -262,7 +262,7 @@ impl Http {
         self.endpoint.send(self.method.clone(), "", &headers, body).await
     }
 
-    fn check(&self, id: &str, response: &Response<Bytes>) -> Result<(), Failure> {
+    fn check_response(&self, id: &str, response: &Response<Bytes>) -> Result<(), Failure> {
         #[derive(serde::Deserialize)]
         struct Receipt {
             #[serde(rename = "requestId")]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::payload::derived_id;
 use super::tables::field_error;
-use crate::batch::{Batch, Plan, Record};
+use crate::batch::{Batch, Record};
 use crate::changes::Position;
 use crate::destination::Rejection;
 
@@ -19,6 +19,9 @@ use crate::destination::Rejection;
 pub(super) struct Mark {
     /// Only positions of the same history can be compared.
     history: u64,
+    /// A hash of the name of the topic.
+    #[serde(default)]
+    topic: u64,
     partition: i32,
     offset: i64,
     row: u32,
@@ -41,15 +44,16 @@ pub(super) enum Age {
 }
 
 impl Mark {
-    pub(super) fn new(plan: &Plan, record: &Record, position: Position) -> Mark {
+    pub(super) fn new(batch: &Batch, record: &Record, position: Position) -> Mark {
         Mark {
-            history: plan.topic_id.0 as u64,
+            history: batch.plan.topic_id.0 as u64 ^ batch.history,
+            topic: derived_id(0, batch.plan.topic.as_bytes()) as u64,
             partition: position.partition,
             offset: record.offset,
             row: record.part().unwrap_or(0),
             order: position.order,
             timestamp_ms: position.timestamp_ms,
-            batch_ms: plan.time_ms,
+            batch_ms: batch.plan.time_ms,
             is_delete: false,
         }
     }
@@ -91,6 +95,11 @@ impl Mark {
             (Ordering::Equal, Ordering::Less) => Age::Superseded,
             (Ordering::Less, _) => Age::Older,
         }
+    }
+
+    /// For the mark of a delete: whether it is part of a truncate, and another topic has written the row.
+    pub(super) fn spares(&self, of_key: Option<Mark>) -> bool {
+        !self.is_delete && of_key.is_some_and(|it| it.topic != self.topic)
     }
 
     /// Whether the source is sending its changes again.

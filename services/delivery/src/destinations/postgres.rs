@@ -1,9 +1,9 @@
 //! Copies rows into PostgreSQL or Redshift.
 //!
-//! **Invariant:** the rows of a batch, its number and its rejections are committed in one transaction, under a lock of
-//! the task.
+//! **Invariant:** rows, their rejections and the progress are committed in one transaction, under a lock of the task.
 
 mod catalog;
+mod commit;
 mod connection;
 mod load;
 mod pool;
@@ -19,25 +19,26 @@ mod tls;
 mod traits;
 mod types;
 mod values;
+mod versions;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use host::Host;
 
 use super::objects;
-use super::tables::{self, PLANS_MAX, Rules};
-use crate::batch::Batch;
+use super::tables::{self, Rules};
+use crate::batch::{Batch, Plan};
 use crate::changes::{self, Mode};
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
 use crate::fitting;
 use crate::options::{self, Options, SettingError};
 use catalog::{Catalog, TableName};
-use connection::{Connection, QueryError, Server};
-use load::Load;
+use connection::{Connection, Server};
 use pool::Pool;
 use positions::Positions;
-use progress::{Progress, State};
+use progress::Progress;
 use redshift::Staging;
 use step::Missing;
 use types::{Product, Types};
@@ -46,6 +47,10 @@ pub(crate) const TABLES: &[options::Table] =
     &[settings::SETTINGS, tables::SETTINGS, changes::SETTINGS, fitting::SETTINGS, objects::STORE_SETTINGS];
 
 const ALL_PRIVILEGES: &[&str] = &["SELECT", "INSERT", "UPDATE", "DELETE"];
+/// After this time, the status reports a lock. The wait doubles with each further attempt.
+const LOCK_WAIT_MIN: Duration = Duration::from_secs(5);
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(80);
+const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub fn open(
     url: &str,
@@ -85,10 +90,11 @@ pub fn open(
         positions: (is_keyed && rules.changes.keeps_positions())
             .then(|| Positions::new(positions, &context.name, &table)),
         catalog: Catalog { types: Types::new(product, &rules), table, rules, missing },
-        progress: Progress { product, table: progress, delivery: context.name.clone() },
+        progress: Progress::new(product, progress, &context.name),
         pool: context.pools.share(&pool_key, Pool::new(server)),
         host: context.host.clone(),
         has_own_tables: false,
+        lock_wait: LOCK_WAIT_MIN,
     }))
 }
 
@@ -101,6 +107,13 @@ struct Postgres {
     staging: Option<Staging>,
     /// The last write has found the tables for the progress and the positions.
     has_own_tables: bool,
+    lock_wait: Duration,
+}
+
+enum Attempt {
+    Done(Vec<Rejection>),
+    /// Another transaction holds a lock.
+    Blocked(Failure),
 }
 
 impl Destination for Postgres {
@@ -130,17 +143,51 @@ impl Destination for Postgres {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
-            let lease = self.pool.lease().await?;
-            if !std::mem::take(&mut self.has_own_tables) {
-                self.progress.create(&lease.connection).await?;
-                if let Some(positions) = &self.positions {
-                    positions.create(&lease.connection).await?;
+            let mut attempt = self.attempt(batch, None).await?;
+            let pool = Arc::clone(&self.pool);
+            if matches!(attempt, Attempt::Blocked(_)) {
+                let permit = self.host.clock().timeout(LOCK_WAIT_MIN, Box::pin(pool.waiters.acquire())).await;
+                attempt = self.attempt(batch, permit.is_ok().then_some(self.lock_wait)).await?;
+            }
+            match attempt {
+                Attempt::Done(rejections) => {
+                    self.lock_wait = LOCK_WAIT_MIN;
+                    Ok(rejections)
+                }
+                Attempt::Blocked(failure) => {
+                    self.lock_wait = LOCK_WAIT_MAX.min(self.lock_wait * 2);
+                    Err(failure)
                 }
             }
-            let rejections = self.commit(&lease.connection, batch).await?;
-            lease.release();
-            self.has_own_tables = true;
-            Ok(rejections)
+        })
+    }
+
+    fn check<'a>(&'a mut self, next: &'a Plan) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            // Redshift Serverless charges for each query.
+            if self.staging.is_some() {
+                return Ok(());
+            }
+            let check = Box::pin(async {
+                let lease = self.pool.lease().await?;
+                self.progress.check(&lease.connection, next).await?;
+                lease.release();
+                Ok(())
+            });
+            let result = self.host.clock().timeout(CHECK_TIME_MAX, check).await.unwrap_or(Ok(()));
+            self.has_own_tables &= result.is_ok();
+            result
+        })
+    }
+
+    fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            if let Some(positions) = self.positions.as_ref().filter(|_| self.has_own_tables) {
+                let lease = self.pool.lease().await?;
+                positions.prune(&lease.connection).await?;
+                lease.release();
+            }
+            Ok(())
         })
     }
 
@@ -153,69 +200,44 @@ impl Destination for Postgres {
 }
 
 impl Postgres {
-    async fn commit(&self, connection: &Connection, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
-        let Catalog { types, table: name, rules, .. } = &self.catalog;
-        // The rows that Redshift has rejected, in the order of the batch.
-        let mut bad_rows: Vec<Rejection> = Vec::new();
-        for _ in 0..PLANS_MAX {
-            connection.begin().await?;
-            let state = self.progress.lock(connection, batch).await?;
-            if let State::Committed(rejections) = state {
-                connection.run("ROLLBACK").await?;
-                return Ok(rejections);
-            }
-            let stored = self.catalog.lock(connection).await?;
-            let layout = stored.layout(types, rules, batch).await;
-            if layout.table != stored {
-                // In a transaction of its own, because it blocks readers, and two tasks with locks would deadlock.
-                connection.run("ROLLBACK").await?;
-                let forget = self.positions.as_ref().filter(|_| !stored.exists()).map(Positions::forget_rows);
-                self.catalog.change(connection, &stored, &layout.table, forget).await?;
-                continue;
-            }
-            if let Some(positions) = &self.positions {
-                positions.lock(connection, !layout.truncates.is_empty()).await?;
-                if matches!(state, State::First) {
-                    positions.rewind(connection, batch).await?;
-                }
-            }
-            let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
-            load.positions = self.positions.as_ref();
-            let mut rejections = [layout.rejections, bad_rows.clone()].concat();
-            let mut indexes = layout.accepted;
-            if self.staging.is_some() {
-                rejections.extend(redshift::check(&load, &indexes).await);
-            }
-            remove_rejected(batch, &mut rejections, &mut indexes);
-            match &self.staging {
-                _ if indexes.is_empty() => {}
-                None => rejections.extend(Box::pin(load.run(&indexes)).await?),
-                Some(staging) => match Box::pin(staging.load(&load, &indexes)).await {
-                    Err(QueryError { reason: Some(_), .. }) if bad_rows.is_empty() => {
-                        connection.run("ROLLBACK").await?;
-                        bad_rows = Box::pin(staging.search(&load, &indexes)).await?;
-                        continue;
-                    }
-                    result => result?,
-                },
-            }
-            remove_rejected(batch, &mut rejections, &mut indexes);
-            self.progress.store(connection, batch, &rejections).await?;
-            connection.run("COMMIT").await?;
-            return Ok(rejections);
+    /// A `lock_wait` needs a permit of `Pool::waiters`.
+    async fn attempt(&mut self, batch: &Batch, lock_wait: Option<Duration>) -> Result<Attempt, Failure> {
+        let mut lease = self.pool.lease().await?;
+        let connection = &mut lease.connection;
+        if !self.has_own_tables
+            && let Some(rejections) = self.catalog.table.rejections(connection, batch).await?
+        {
+            lease.release();
+            return Ok(Attempt::Done(rejections));
         }
-        Err(Failure::Unavailable(format!("the columns of the table {name} keep changing")))
+        connection.lock_wait = lock_wait.unwrap_or(connection.lock_wait);
+        let result = Box::pin(self.create_and_commit(connection, batch)).await;
+        self.has_own_tables = result.is_ok();
+        if result.is_err() && *connection.was_blocked.get_mut() {
+            let is_usable = connection.run("ROLLBACK").await.is_ok();
+            let failure = self.catalog.table.blocked(connection).await;
+            if is_usable {
+                lease.release();
+            }
+            return Ok(Attempt::Blocked(failure));
+        }
+        let rejections = result?;
+        self.progress.note_commit(batch);
+        lease.release();
+        Ok(Attempt::Done(rejections))
     }
-}
 
-/// Sorts the rejections. If the batch stops at the first one, the later records and rejections are removed too.
-fn remove_rejected(batch: &Batch, rejections: &mut Vec<Rejection>, indexes: &mut Vec<usize>) {
-    rejections.sort_by_key(|rejection| rejection.index);
-    rejections.dedup_by_key(|rejection| rejection.index);
-    if let Some(first) = rejections.first().filter(|_| batch.stops_at_rejection) {
-        let end = batch.record_start(first.index);
-        indexes.retain(|index| *index < end);
-        rejections.truncate(1);
+    async fn create_and_commit(
+        &self,
+        connection: &Connection,
+        batch: &Batch,
+    ) -> Result<Vec<Rejection>, Failure> {
+        if !self.has_own_tables {
+            self.progress.create(connection).await?;
+            if let Some(positions) = &self.positions {
+                positions.create(connection).await?;
+            }
+        }
+        self.commit(connection, batch).await
     }
-    indexes.retain(|index| rejections.binary_search_by_key(index, |it| it.index).is_err());
 }

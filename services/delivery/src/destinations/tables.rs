@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use rows::{Fitting, Overflow, Row, RowError, Type, Value};
 
-use crate::changes::{Changes, Mode};
+use crate::changes::{Change, Changes, Mode};
 use crate::options::{Choice, Options, SettingError, settings};
 use cell::{Cell, Kind};
 
@@ -23,6 +23,8 @@ pub(super) const TABLE_COMMENT: &str = "Created by Weir";
 pub(super) const COLUMN_COMMENT: &str = "Added by Weir, which widens its type if a value needs it";
 /// How often a write plans again, because it or another task has changed the table.
 pub(super) const PLANS_MAX: usize = 8;
+/// For a key with 38 digits, a sign and a point.
+const NUMBER_BYTES_MAX: usize = 40;
 
 /// The setting `schema.evolution`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,14 @@ impl Rules {
             evolution: options.get(&EVOLUTION)?,
             has_new_defaults: options.has_new_defaults(),
         })
+    }
+
+    /// The key of a delete, if it is a text that the rows may have as a number. Such a delete creates no table.
+    pub(super) fn untyped_key<'c>(&self, change: &'c Change<'_>) -> Option<&'c str> {
+        let Change::Delete { key } = change else { return None };
+        let [(_, Value::String(text))] = &key[..] else { return None };
+        let is_number = text.len() <= NUMBER_BYTES_MAX && text.parse::<f64>().is_ok();
+        (is_number && self.has_new_defaults && !self.changes.key_fields().is_empty()).then_some(&**text)
     }
 
     pub(super) fn is_debezium(&self) -> bool {

@@ -59,6 +59,24 @@ fn keyed_batch(number: u64, lines: &[&str]) -> Batch {
     later(number as i64, support::batch(number, records.collect()))
 }
 
+/// Debezium's events in two topics, of which one is created again and truncated. Only the row with the id 2 stays.
+fn truncate_of_one_topic() -> [Batch; 3] {
+    let mut batches = [
+        keyed_batch(0, &[r#"{"id":1}|{"op":"c","after":{"id":1}}"#]),
+        keyed_batch(1, &[r#"{"id":2}|{"op":"c","after":{"id":2}}"#]),
+        keyed_batch(2, &[r#"|{"op":"t"}"#]),
+    ];
+    batches[1].plan.topic = "other".to_owned();
+    batches.iter_mut().for_each(|it| it.plan.topic_id.0 += u128::from(it.plan.number));
+    batches
+}
+
+/// A tombstone, and then an older row of its key from another partition. Only the row with the number 6 as its id stays.
+fn tombstone_first() -> [Batch; 2] {
+    let tombstone = support::batch(0, vec![support::record(1, 0, Some("5"), None)]);
+    [tombstone, keyed_batch(1, &["4|", r#"5|{"id":5}"#, r#"6|{"id":6}"#])]
+}
+
 fn stopping(batch: Batch) -> Batch {
     Batch { stops_at_rejection: true, ..batch }
 }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod columns;
+mod operation;
 
 use std::io::Read;
 use std::process::Command;
@@ -67,13 +68,18 @@ impl Server {
         Command::new("sh").args(arguments).current_dir(&self.directory).output().unwrap()
     }
 
-    /// The rows with `|` between their fields, and `;` between them.
-    async fn sql(&self, statements: &str) -> String {
+    async fn client(&self) -> tokio_postgres::Client {
         let socket = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let mut config = Config::new();
         config.user("weir").password(PASSWORD).dbname("postgres").options("-c TimeZone=GMT");
         let (client, driver) = config.connect_raw(socket, NoTls).await.unwrap();
         tokio::spawn(driver);
+        client
+    }
+
+    /// The rows with `|` between their fields, and `;` between them.
+    async fn sql(&self, statements: &str) -> String {
+        let client = self.client().await;
         let mut rows = Vec::new();
         for message in client.simple_query(statements).await.unwrap() {
             if let tokio_postgres::SimpleQueryMessage::Row(row) = message {

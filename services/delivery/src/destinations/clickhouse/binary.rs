@@ -1,6 +1,7 @@
 //! Rows in the variants of the format `RowBinary`. The server's parsers of text would round some numbers.
 
 use jiff::civil::Time;
+use rows::{Row, Value};
 
 use crate::destinations::tables::TableColumn;
 use crate::destinations::tables::cell::{Cell, EPOCH, Kind};
@@ -86,6 +87,17 @@ impl BinaryRow {
 
     fn field(&self, at: usize) -> &[u8] {
         &self.bytes[at.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[at]]
+    }
+
+    /// The members of a field that is the text of a JSON object.
+    pub(super) fn object(&self, format: Format, at: usize, kind: &Kind) -> Option<Row<'_>> {
+        let mut bytes = self.field(at).strip_prefix(format.before_value())?;
+        if matches!(kind, Kind::Nullable(_)) {
+            bytes = bytes.strip_prefix(&[0])?;
+        }
+        let length_end = bytes.iter().position(|byte| byte & 0x80 == 0)?;
+        let Ok(Value::Struct(members)) = rows::parse_json(&bytes[length_end + 1..]) else { return None };
+        Some(members)
     }
 
     /// These columns as `RowBinary`. They must have values.

@@ -73,6 +73,7 @@ impl ClickHouse {
 
     pub(super) async fn describe(&self) -> Result<Stored, Failure> {
         let mut stored = Stored::default();
+        stored.types.converts = self.rules.fitting.converts;
         stored.types.has_null_as_default = self.has_null_as_default;
         let statement = format!(
             "SELECT engine, engine_full, sorting_key, partition_key, comment, timezone() FROM system.tables WHERE {}",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rows::RowError;
+use rows::{RowError, Value};
 
 use super::binary::{BinaryRow, write_text};
 use super::catalog::Stored;
@@ -19,6 +19,8 @@ pub(super) enum Operation {
     /// Keeps these columns, which are sorted. `field` is the first one with a placeholder.
     Update {
         kept: Vec<usize>,
+        /// This column keeps its entries for them.
+        overflow: Option<usize>,
         field: String,
     },
     /// The first half of a move.
@@ -121,6 +123,9 @@ impl<'a> Round<'a> {
         if !self.stored.has_positions {
             return Some(step.version).filter(|own| step.source().is_none() || *own >= stored);
         }
+        if step.operation == Operation::Delete && step.mark.spares(self.mark_of(&step.key)) {
+            return None;
+        }
         match step.mark.age(self.mark_of(&step.key), self.truncate) {
             Age::Newer => Some(step.version.max(stored.saturating_add(1))),
             // A row without a position has that of the last truncate, as the default of the column.
@@ -131,11 +136,36 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// None if the overflow column of `former` has no entry for the kept columns.
+    fn with_kept_overflow(
+        &self,
+        row: &BinaryRow,
+        at: usize,
+        kept: &[usize],
+        former: &BinaryRow,
+    ) -> Option<BinaryRow> {
+        let Stored { format, table, .. } = self.stored;
+        let kind = &table.columns[at].kind;
+        let mut entries = former.object(*format, at, kind)?;
+        entries.retain(|(name, _)| table.position(name).is_some_and(|it| kept.binary_search(&it).is_ok()));
+        if entries.is_empty() {
+            return None;
+        }
+        entries.extend(row.object(*format, at, kind).unwrap_or_default());
+        let merged = Value::Struct(entries);
+        let mut cells = vec![None; table.columns.len()];
+        cells[at] = Some(kind.cell(&merged, false).ok()?);
+        Some(row.with(&[at], &BinaryRow::new(*format, &table.columns, cells)))
+    }
+
     fn row(&mut self, step: &Step) -> Result<Option<Vec<u8>>, RowError> {
         let Some(version) = self.version(step) else { return Ok(None) };
         let source = step.source().and_then(|key| self.latest.get(key)?.row.as_ref());
         let row = match (&step.operation, source) {
-            (Operation::Update { kept, .. }, Some(stored)) => step.row.with(kept, stored),
+            (Operation::Update { kept, overflow, .. }, Some(stored)) => {
+                let row = step.row.with(kept, stored);
+                overflow.and_then(|at| self.with_kept_overflow(&row, at, kept, stored)).unwrap_or(row)
+            }
             (Operation::Update { .. }, None) if step.mark.repeats(self.mark_of(&step.key)) => {
                 return Ok(None);
             }

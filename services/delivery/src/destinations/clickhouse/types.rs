@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use jiff::tz::TimeZone;
-use rows::Type;
+use rows::{Type, Value};
 
-use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{Dialect, NameError};
+use crate::destinations::tables::cell::{Cell, Converted, Kind};
+use crate::destinations::tables::{Dialect, NameError, Reading, TableColumn};
 
 /// The columns of a table for upserts: the version of a change, and 1 for a delete.
 pub(super) const VERSION: &str = "_version";
@@ -27,6 +27,8 @@ pub(super) struct Types {
     pub(super) zone: String,
     /// Null stands for the default in a type that is not `Nullable`.
     pub(super) has_null_as_default: bool,
+    /// The setting `types.convert`.
+    pub(super) converts: bool,
     /// What precedes a dot in the name of a column.
     pub(super) parents: BTreeSet<String>,
 }
@@ -67,6 +69,16 @@ impl Dialect for Types {
         self.value_kind(sql_type, 0).unwrap_or_default()
     }
 
+    fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
+        let cell = column.kind.cell(value, reading.rounds);
+        if cell.is_ok() || !self.converts || column.is_added {
+            return cell;
+        }
+        let mut value = value.clone();
+        convert(&column.kind, &mut value);
+        column.kind.cell(&value, reading.rounds).map(Cell::into_owned)
+    }
+
     fn common_type(&self, stored: &str, wanted: &str) -> Option<String> {
         let scale = |sql_type| match self.kind(sql_type).without_null() {
             Kind::Integer { bytes: 8, .. } => Some(0),
@@ -74,9 +86,10 @@ impl Dialect for Types {
             _ => None,
         };
         match (stored, wanted) {
-            ("Nullable(Int64)" | "Nullable(UUID)" | "Nullable(Bool)", "Nullable(String)") => {
-                Some(wanted.to_owned())
-            }
+            (
+                "Nullable(Int64)" | "Nullable(UUID)" | "Nullable(Bool)" | "Nullable(Date32)",
+                "Nullable(String)",
+            ) => Some(wanted.to_owned()),
             _ => (scale(stored)? + 1..=WIDE_SCALE).contains(&scale(wanted)?).then(|| WIDE_NUMBER.to_owned()),
         }
     }
@@ -147,6 +160,36 @@ impl Types {
     fn zone_of(&self, arguments: &[&str]) -> Option<TimeZone> {
         let own = arguments.last().and_then(|it| it.strip_prefix('\'')?.strip_suffix('\''));
         TimeZone::get(own.unwrap_or(&self.zone)).ok()
+    }
+}
+
+/// The conversions of the server's `JSONEachRow` that lose nothing.
+fn convert(kind: &Kind, value: &mut Value<'_>) {
+    match (kind.without_null(), &mut *value) {
+        (Kind::Integer { .. }, Value::Boolean(flag)) => *value = Value::Long(i64::from(*flag)),
+        (Kind::Boolean, Value::Long(number)) if (0..=1).contains(&*number) => {
+            *value = Value::Boolean(*number == 1)
+        }
+        (Kind::Bytes { length: Some(length) }, Value::String(text)) => {
+            let padding = "\0".repeat(length.saturating_sub(text.len()));
+            text.to_mut().push_str(&padding);
+        }
+        (Kind::Array(kind), Value::List(items)) => items.iter_mut().for_each(|it| convert(kind, it)),
+        (Kind::Map(kinds), Value::Map(entries)) => {
+            entries.iter_mut().for_each(|it| convert(&kinds[1], &mut it.1))
+        }
+        (Kind::Map(kinds), Value::Struct(fields)) => {
+            fields.iter_mut().for_each(|it| convert(&kinds[1], &mut it.1))
+        }
+        (Kind::Tuple(members), Value::List(items)) => {
+            members.iter().zip(items).for_each(|(member, it)| convert(&member.1, it))
+        }
+        (Kind::Tuple(members), Value::Struct(fields)) => {
+            for (name, field) in fields {
+                members.iter().filter(|it| it.0 == *name).for_each(|it| convert(&it.1, field));
+            }
+        }
+        _ => {}
     }
 }
 

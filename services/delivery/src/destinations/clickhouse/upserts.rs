@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use rows::{Row, RowError};
+use rows::{Row, RowError, Value};
 
 use super::ClickHouse;
 use super::binary::BinaryRow;
@@ -60,6 +60,7 @@ impl<'a> Upserts<'a> {
     }
 
     pub(super) async fn write(&mut self, records: &[usize]) -> Result<(), Failure> {
+        self.write_early_deletes().await?;
         let mut steps = Vec::new();
         let mut size = 0;
         for (at, &index) in records.iter().enumerate() {
@@ -93,6 +94,30 @@ impl<'a> Upserts<'a> {
         Ok(())
     }
 
+    /// Stores the positions of the deletes that came before the table. No row has a key that does not fit.
+    async fn write_early_deletes(&self) -> Result<(), Failure> {
+        let Upserts { destination, stored, checks_order, .. } = *self;
+        let Some(name) = destination.rules.changes.key_fields().first().filter(|_| checks_order) else {
+            return Ok(());
+        };
+        for deletes in destination.early_deletes.chunks(READS_MAX) {
+            let mut steps = Vec::new();
+            for (key, mark) in deletes {
+                let key = vec![(name.as_str().into(), Value::String(key.as_str().into()))];
+                let row = stored.encode(&destination.rules, key, false).ok();
+                steps.extend(row.map(|row| self.delete(row, *mark, version_of(mark.position()))));
+            }
+            self.send(&self.plan(&steps).await?).await?;
+        }
+        Ok(())
+    }
+
+    /// A delete that is not a record of the batch.
+    fn delete(&self, row: BinaryRow, mark: Mark, version: u64) -> Step {
+        let key = row.values(self.stored.format, &self.stored.key);
+        Step { record: 0, operation: Operation::Delete, key, row, mark, version }
+    }
+
     /// None, one, or two for a move.
     fn steps(&mut self, index: usize) -> Result<Vec<Step>, RowError> {
         let Upserts { destination, stored, batch, checks_order, .. } = *self;
@@ -110,7 +135,7 @@ impl<'a> Upserts<'a> {
                 Operation::Truncate => self.versions.of_truncate(lowest).unsigned_abs(),
                 _ => self.versions.of_change(&key, lowest).unsigned_abs(),
             };
-            let mark = Mark::new(&batch.plan, record, position);
+            let mark = Mark::new(batch, record, position);
             let mark = if operation == Operation::Delete { mark.deleting() } else { mark };
             Ok(Step { record: index, operation, key, row, mark, version })
         };
@@ -164,7 +189,9 @@ impl<'a> Upserts<'a> {
         let mut others = BTreeSet::new();
         for step in steps {
             match &step.operation {
-                Operation::Update { kept, .. } => columns.extend(kept.iter().copied()),
+                Operation::Update { kept, overflow, .. } => {
+                    columns.extend(kept.iter().chain(overflow).copied())
+                }
                 Operation::Copy { .. } => columns.extend(0..self.stored.table.columns.len()),
                 _ => {}
             }
@@ -229,15 +256,7 @@ impl<'a> Upserts<'a> {
         let mut last = None;
         loop {
             let rows = self.lookups().keys_after(last.as_ref()).await?;
-            let delete = |row: BinaryRow| Step {
-                record: 0,
-                operation: Operation::Delete,
-                key: row.values(self.stored.format, &self.stored.key),
-                row,
-                mark,
-                version,
-            };
-            let steps: Vec<_> = rows.into_iter().map(delete).collect();
+            let steps: Vec<_> = rows.into_iter().map(|row| self.delete(row, mark, version)).collect();
             if steps.is_empty() {
                 return Ok(());
             }
@@ -270,6 +289,7 @@ fn upsert(
     Ok(if kept.is_empty() {
         Operation::Replace
     } else {
-        Operation::Update { kept, field: placeholders.swap_remove(0) }
+        let overflow = stored.table.overflow(&stored.types, &destination.rules, false);
+        Operation::Update { kept, overflow, field: placeholders.swap_remove(0) }
     })
 }

@@ -247,7 +247,7 @@ impl Documents {
                 Operation::Truncate => versions.of_truncate(lowest),
                 _ => versions.of_change(id.as_bytes(), lowest),
             };
-            let mark = Mark::new(&batch.plan, record, position);
+            let mark = Mark::new(batch, record, position);
             let mark = if operation == Operation::Delete { mark.deleting() } else { mark };
             let target = Target { index: index.clone(), id };
             Step { record: at, operation, target, routing: None, document: Vec::new(), mark, version }

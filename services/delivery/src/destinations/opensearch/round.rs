@@ -150,6 +150,9 @@ impl Store {
         round: &mut Round,
     ) -> Result<(), RowError> {
         let mark_of = |target: &Target| entries.get(target).and_then(|entry| entry.mark);
+        if step.operation == Operation::Delete && step.mark.spares(mark_of(&step.target)) {
+            return Ok(());
+        }
         let truncate = mark_of(&Target::whole(&step.target.index));
         let age = step.mark.age(mark_of(&step.target), truncate);
         let entry = entries.get(&step.target);

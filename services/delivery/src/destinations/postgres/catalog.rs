@@ -7,8 +7,9 @@ use super::connection::Connection;
 use super::progress::lock_key;
 use super::step::Missing;
 use super::types::{Product, Types, quoted};
+use crate::batch::Batch;
 use crate::changes::Mode;
-use crate::destination::Failure;
+use crate::destination::{Failure, Rejection};
 use crate::destinations::tables::cell::Kind;
 use crate::destinations::tables::{COLUMN_COMMENT, Dialect, Rules, TABLE_COMMENT, Table, TableColumn};
 use crate::options::SettingError;
@@ -16,7 +17,9 @@ use crate::options::SettingError;
 /// The first half of the key of an advisory lock for changes of tables. The second is 0 for a new table.
 const DEFINITION_LOCK: i32 = 0x5765_6972;
 /// A waiting `ALTER TABLE` blocks every new reader.
-const ALTER_WAIT_MS: u32 = 5000;
+const ALTER_WAIT_MS: u128 = 5000;
+/// For a column of times that becomes text.
+const TIME_FORMAT: &str = "SET LOCAL TIME ZONE 0; SET LOCAL DateStyle = ISO";
 
 const RELATION: &str =
     "(SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -52,6 +55,12 @@ const KEYS: &str = "
     SELECT indexrelid::text, indisprimary::text, attname::text
     FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
     WHERE indrelid = RELATION AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL";
+
+/// Readers come last, because they block only a change of the columns.
+const LOCK_HOLDERS: &str = "
+    SELECT format('; process %s holds %s', pid, mode) FROM pg_locks JOIN pg_database d ON d.oid = database
+    WHERE relation = RELATION AND granted AND datname = current_database()
+    ORDER BY mode = 'AccessShareLock', mode LIKE 'Row%', pid LIMIT 3";
 
 struct Relation {
     is_view: bool,
@@ -104,13 +113,47 @@ impl TableName {
         Ok(Some(Relation { is_view, is_own: comment == TABLE_COMMENT }))
     }
 
-    pub(super) async fn create(&self, connection: &Connection, columns: &str) -> Result<(), Failure> {
+    pub(super) async fn create(
+        &self,
+        connection: &Connection,
+        columns: &str,
+        index: Option<&str>,
+    ) -> Result<(), Failure> {
         // `IF NOT EXISTS` alone needs the privilege to create tables.
-        if self.relation(connection).await?.is_none() {
-            begin_definition(connection, 0).await?;
-            connection.run(&format!("CREATE TABLE IF NOT EXISTS {self} ({columns}); COMMIT")).await?;
+        if self.relation(connection).await?.is_some() {
+            return Ok(());
         }
-        Ok(())
+        begin_definition(connection, 0).await?;
+        if self.relation(connection).await?.is_none() {
+            let index = index.map(|it| format!("; CREATE INDEX ON {self} {it}")).unwrap_or_default();
+            connection.run(&format!("CREATE TABLE IF NOT EXISTS {self} ({columns}){index}")).await?;
+        }
+        Ok(connection.run("COMMIT").await?)
+    }
+
+    /// For a table that a field names, if it is missing and cannot be created.
+    pub(super) async fn rejections(
+        &self,
+        connection: &Connection,
+        batch: &Batch,
+    ) -> Result<Option<Vec<Rejection>>, Failure> {
+        let statement = "SELECT ''::text FROM pg_catalog.pg_namespace \
+            WHERE nspname::text = $1 AND (has_schema_privilege(oid, 'CREATE') OR RELATION IS NOT NULL)";
+        if !batch.is_sparse || !self.query(connection, statement).await?.is_empty() {
+            return Ok(None);
+        }
+        let reason = format!(
+            "the table {self} does not exist, and its schema is missing or lacks the privilege CREATE for the user"
+        );
+        Ok(Some(Rejection::of_all(batch, &reason)))
+    }
+
+    /// The error of a write that has not got a lock.
+    pub(super) async fn blocked(&self, connection: &Connection) -> Failure {
+        let holders = self.query(connection, LOCK_HOLDERS).await.unwrap_or_default().concat().concat();
+        Failure::Unavailable(format!(
+            "a write to the table {self} waits for a lock of another transaction{holders}"
+        ))
     }
 
     /// `CREATE TABLE Orders` creates `orders`, and the user probably means that table.
@@ -155,7 +198,8 @@ async fn begin_definition(connection: &Connection, lock: u32) -> Result<(), Fail
     connection.begin().await?;
     if connection.product == Product::Postgres {
         let lock = format!("SELECT pg_advisory_xact_lock({DEFINITION_LOCK}, {lock})");
-        connection.run(&format!("{lock}; SET LOCAL lock_timeout = {ALTER_WAIT_MS}")).await?;
+        let wait_ms = connection.lock_wait.as_millis().min(ALTER_WAIT_MS);
+        connection.run(&format!("{lock}; SET LOCAL lock_timeout = {wait_ms}; {TIME_FORMAT}")).await?;
     }
     Ok(())
 }
@@ -259,7 +303,8 @@ impl Catalog {
             }
         }
         Err(Failure::Refused(format!(
-            "the table {} needs a primary key, or a unique index on exactly the columns of key.fields",
+            "the table {} needs a primary key, or a unique index on exactly the columns of key.fields; one that is \
+             DEFERRABLE, partial, invalid or on expressions does not count",
             self.table
         )))
     }

@@ -5,6 +5,7 @@ use std::error::Error as _;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,7 +16,7 @@ use rows::RowError;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio_postgres::config::SslMode;
-use tokio_postgres::error::{DbError, Severity};
+use tokio_postgres::error::{DbError, Severity, SqlState};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, NoTls, Row};
 use tokio_rustls::TlsConnector;
@@ -88,6 +89,10 @@ pub(super) struct Connection {
     pub(super) product: Product,
     host: Host,
     limits: Arc<Limits>,
+    /// How long the next transactions wait for each lock.
+    pub(super) lock_wait: Duration,
+    /// A request has failed after `lock_wait`.
+    pub(super) was_blocked: AtomicBool,
     _tasks: [Running; 2],
 }
 
@@ -166,7 +171,15 @@ impl Server {
         let driver =
             Running(self.host.spawn_isolated("delivery-postgres", async move { drop(driver.await) }));
         let (host, limits) = (self.host.clone(), Arc::clone(&self.limits));
-        Ok(Connection { client, product: self.product, host, limits, _tasks: [driver, relay] })
+        Ok(Connection {
+            client,
+            product: self.product,
+            host,
+            limits,
+            lock_wait: self.limits.timeout,
+            was_blocked: false.into(),
+            _tasks: [driver, relay],
+        })
     }
 }
 
@@ -267,7 +280,11 @@ impl Connection {
         request: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, QueryError> {
         match self.host.clock().timeout(self.limits.timeout + TIMEOUT_MARGIN, Box::pin(request)).await {
-            Ok(result) => result.map_err(|error| self.limits.classify(&error)),
+            Ok(result) => result.map_err(|error| {
+                self.was_blocked
+                    .store(error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE), Ordering::Relaxed);
+                self.limits.classify(&error)
+            }),
             Err(_) => Err(QueryError::from(self.limits.timed_out())),
         }
     }
@@ -275,13 +292,14 @@ impl Connection {
     /// All settings end with the transaction, so that a pool may share the session.
     pub(super) async fn begin(&self) -> Result<(), QueryError> {
         let timeout_ms = self.timeout_ms();
+        let lock_wait_ms = self.lock_wait.as_millis();
         self.run(&match self.product {
             Product::Redshift => format!("SET statement_timeout TO {timeout_ms}; BEGIN"),
             // A deferred constraint would fail the commit, where no row can be singled out.
             Product::Postgres => format!(
                 "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {timeout_ms}; \
                  SET LOCAL idle_in_transaction_session_timeout = {timeout_ms}; SET LOCAL extra_float_digits = 3; \
-                 SET LOCAL jit = off; SET CONSTRAINTS ALL IMMEDIATE; \
+                 SET LOCAL lock_timeout = {lock_wait_ms}; SET LOCAL jit = off; SET CONSTRAINTS ALL IMMEDIATE; \
                  SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
             ),
         })

@@ -12,6 +12,7 @@ use super::statements::{self, Statements};
 use super::step::{Action, Encoder, Shape, Step};
 use super::traits::Traits;
 use super::types::{Product, array};
+use super::versions::Versions;
 use crate::batch::{Batch, share_thread};
 use crate::destination::{Failure, Rejection};
 use crate::destinations::tables::Table;
@@ -49,14 +50,19 @@ impl<'a> Load<'a> {
         Ok(Load { connection, catalog, table, batch, positions: None, traits })
     }
 
-    /// If the batch stops at a rejection, the one with the lowest index counts.
-    pub(super) async fn run(&self, mut indexes: &[usize]) -> Result<Vec<Rejection>, Failure> {
+    /// If the batch stops at a rejection, the one with the lowest index counts. It leaves out the records that
+    /// `versions` does not admit afterwards.
+    pub(super) async fn run(
+        &self,
+        mut indexes: &[usize],
+        versions: &mut Versions,
+    ) -> Result<Vec<Rejection>, Failure> {
         let mut search = Search::new(indexes.len(), ROWS_MAX);
         let mut rejections = Vec::new();
         let mut probed = BTreeSet::new();
         self.connection.run(&format!("{USE_INDEXES}; SAVEPOINT batch; SAVEPOINT attempt")).await?;
-        while let Some(range) = search.range() {
-            let Err(error) = self.attempt(&indexes[range.clone()]).await else {
+        while let Some(range) = search.range().filter(|it| versions.admits(indexes[it.start])) {
+            let Err(error) = self.attempt(&indexes[range.clone()], versions).await else {
                 search.succeeded(&range);
                 self.connection.run("RELEASE attempt; SAVEPOINT attempt").await?;
                 continue;
@@ -98,13 +104,17 @@ impl<'a> Load<'a> {
         Encoder { catalog, table, decoder: &*batch.decoder, record: &batch.records[index] }.step()
     }
 
-    async fn attempt(&self, indexes: &[usize]) -> Result<(), QueryError> {
+    async fn attempt(&self, indexes: &[usize], versions: &mut Versions) -> Result<(), QueryError> {
         let mut steps = Vec::new();
         let mut shapes = BTreeSet::new();
         let mut bytes = 0;
         for (at, index) in indexes.iter().enumerate() {
             share_thread(at).await;
+            if !versions.admits(*index) {
+                break;
+            }
             let step = self.step(*index)?;
+            versions.count(self.batch, *index, &step, self.table, &self.traits);
             let truncates = step.shape.action == Action::Truncate;
             if truncates || bytes >= PENDING_BYTES_MAX || shapes.len() >= SHAPES_MAX {
                 self.send(std::mem::take(&mut steps)).await?;
@@ -126,7 +136,7 @@ impl<'a> Load<'a> {
 
     async fn admit(&self, steps: &mut Vec<Step>) -> Result<(), QueryError> {
         match self.positions {
-            Some(positions) => positions.admit(self.connection, &self.batch.plan, steps).await,
+            Some(positions) => positions.admit(self.connection, &self.batch.plan, self.table, steps).await,
             None => Ok(()),
         }
     }
@@ -135,7 +145,10 @@ impl<'a> Load<'a> {
     async fn truncate(&self, step: Step) -> Result<(), QueryError> {
         let mut steps = vec![step];
         self.admit(&mut steps).await?;
-        let Some(step) = steps.first().filter(|_| self.table.exists()) else { return Ok(()) };
+        let Some(step) = steps.first() else { return Ok(()) };
+        if !self.table.exists() {
+            return self.check_no_table().await;
+        }
         let delete = match self.positions {
             Some(positions) => {
                 positions.truncate(&self.catalog.table, self.table, &self.batch.plan, step.position)
@@ -150,11 +163,25 @@ impl<'a> Load<'a> {
             return Ok(());
         }
         self.admit(&mut steps).await?;
+        if !self.table.exists() {
+            return self.check_no_table().await;
+        }
         let schedule = Schedule::new(&steps, self.table, &self.traits);
         for (shape, steps) in &schedule.groups {
             self.send_group(shape, steps).await?;
         }
         self.send_sequence(&schedule.sequence).await
+    }
+
+    /// A delete without a table stores only its position, which has no effect on rows that are already written.
+    async fn check_no_table(&self) -> Result<(), QueryError> {
+        if self.catalog.describe(self.connection).await?.exists() {
+            return Err(Failure::Unavailable(
+                "another task has created the table at the same time".to_owned(),
+            )
+            .into());
+        }
+        Ok(())
     }
 
     fn statements<'s>(&'s self, shape: &'s Shape) -> Statements<'s> {

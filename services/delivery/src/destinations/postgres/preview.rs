@@ -10,6 +10,7 @@ use super::catalog::Catalog;
 use super::connection::Connection;
 use super::load::Load;
 use super::types::Product;
+use super::versions::Versions;
 use crate::batch::Batch;
 use crate::destination::{Failure, Forecast, Rejection};
 use crate::destinations::tables::planner::Layout;
@@ -30,6 +31,9 @@ pub(super) async fn forecast(
     batch: &Batch,
     host: &Host,
 ) -> Result<Forecast, Failure> {
+    if let Some(rejections) = catalog.table.rejections(connection, batch).await? {
+        return Ok(Forecast { rejections, ..Forecast::default() });
+    }
     let stored = catalog.describe(connection).await?;
     let layout = stored.layout(&catalog.types, &catalog.rules, batch).await;
     let mut forecast = layout.forecast(&stored);
@@ -88,7 +92,7 @@ async fn try_rows(
     connection: &Connection,
     new: Option<&Table>,
     batch: &Batch,
-    indexes: &[usize],
+    mut indexes: &[usize],
 ) -> Result<Vec<Rejection>, Failure> {
     let trial_ms = TRIAL_TIME.as_millis();
     let limits = format!(
@@ -101,7 +105,13 @@ async fn try_rows(
         connection.run(&catalog.statements(&Table::default(), new).join("; ")).await?;
     }
     let table = catalog.lock(connection).await?;
-    let rejections = Load::new(connection, catalog, &table, batch).await?.run(indexes).await?;
+    let load = Load::new(connection, catalog, &table, batch).await?;
+    let mut rejections = Vec::new();
+    while !indexes.is_empty() {
+        let mut versions = Versions::default();
+        rejections.extend(load.run(indexes, &mut versions).await?);
+        indexes = &indexes[indexes.partition_point(|it| versions.admits(*it))..];
+    }
     connection.run("ROLLBACK").await?;
     Ok(rejections)
 }

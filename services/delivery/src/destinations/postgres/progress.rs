@@ -2,11 +2,16 @@
 //!
 //! The rows of task `n` have the format of release 0.2. `Details` is in those of task `-1 - n`, which it does not read.
 
+mod losses;
+mod pieces;
+
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use self::losses::Written;
+pub(super) use self::pieces::Pieces;
 use super::catalog::TableName;
 use super::connection::Connection;
 use super::types::Product;
@@ -20,9 +25,19 @@ const COLUMNS: &str = "delivery_id varchar(36), task bigint, part integer, name 
 const PART_BYTES_MAX: usize = 60_000;
 
 pub(super) struct Progress {
-    pub(super) product: Product,
+    product: Product,
     pub(super) table: TableName,
-    pub(super) delivery: String,
+    delivery: String,
+    written: host::Mutex<Option<Written>>,
+}
+
+/// The last batch of a task in the table.
+struct Last {
+    number: u64,
+    id: String,
+    /// As JSON.
+    rejections: String,
+    details: Details,
 }
 
 /// What the table says about a batch.
@@ -51,9 +66,18 @@ fn details_task(plan: &Plan) -> i64 {
     -1 - i64::from(plan.task)
 }
 
-/// Also selects the rows of `Details`.
-fn full_condition(plan: &Plan) -> String {
-    format!("delivery_id = '{}' AND task IN ({}, {})", plan.delivery_id, plan.task, details_task(plan))
+/// Selects the rows of the task, and those that have one of the other numbers as their task.
+fn condition_with(plan: &Plan, others: &[i64]) -> String {
+    let others: Vec<_> = others.iter().map(i64::to_string).collect();
+    format!("delivery_id = '{}' AND task IN ({}, {})", plan.delivery_id, plan.task, others.join(", "))
+}
+
+fn stored_rejections(batch: &Batch, rejections: &[Rejection]) -> Vec<StoredRejection> {
+    let records = &batch.records;
+    rejections
+        .iter()
+        .map(|it| (records[it.index].partition, records[it.index].offset, it.reason.clone()))
+        .collect()
 }
 
 /// The text of an id has only letters, digits, `-` and `_`.
@@ -62,8 +86,42 @@ fn condition(plan: &Plan) -> String {
 }
 
 impl Progress {
+    pub(super) fn new(product: Product, table: TableName, delivery: &str) -> Progress {
+        Progress { product, table, delivery: delivery.to_owned(), written: host::Mutex::default() }
+    }
+
     pub(super) async fn create(&self, connection: &Connection) -> Result<(), Failure> {
-        self.table.create(connection, COLUMNS).await
+        self.table.create(connection, COLUMNS, None).await
+    }
+
+    fn damaged(&self, plan: &Plan) -> Failure {
+        Failure::Refused(format!("the rows of {} with {} are damaged", self.table, condition(plan)))
+    }
+
+    async fn read(&self, connection: &Connection, plan: &Plan) -> Result<Option<Last>, Failure> {
+        let statement = format!(
+            "SELECT batch::text, rejections, batch_id, task::text FROM {} WHERE {} ORDER BY part",
+            self.table,
+            condition_with(plan, &[details_task(plan)])
+        );
+        let rows = connection.query(&statement, &[]).await?;
+        let (details, parts): (Vec<_>, Vec<_>) =
+            rows.iter().partition(|row| row.last().is_some_and(|task| task.starts_with('-')));
+        let Some(first) = parts.first() else { return Ok(None) };
+        // Release 0.2 leaves the details of an earlier batch.
+        let json = |rows: &[&Vec<String>]| -> String {
+            rows.iter()
+                .filter(|row| row.get(2) == first.get(2))
+                .filter_map(|row| row.get(1))
+                .map(String::as_str)
+                .collect()
+        };
+        Ok(Some(Last {
+            number: first.first().and_then(|it| it.parse().ok()).ok_or_else(|| self.damaged(plan))?,
+            id: first.get(2).cloned().unwrap_or_default(),
+            rejections: json(&parts),
+            details: serde_json::from_str(&json(&details)).unwrap_or_default(),
+        }))
     }
 
     /// Waits for other transactions of the task.
@@ -75,50 +133,20 @@ impl Progress {
             Product::Postgres => lock_task(connection, &condition).await?,
             Product::Redshift => connection.run(&format!("LOCK {table}")).await?,
         }
-        let statement = format!(
-            "SELECT batch::text, rejections, batch_id, task::text FROM {table} WHERE {} ORDER BY part",
-            full_condition(&batch.plan)
-        );
-        let rows = connection.query(&statement, &[]).await?;
-        let (details, parts): (Vec<_>, Vec<_>) =
-            rows.iter().partition(|row| row.last().is_some_and(|task| task.starts_with('-')));
-        let Some(first) = parts.first() else { return Ok(State::First) };
-        // Release 0.2 leaves the details of an earlier batch.
-        let json = |rows: &[&Vec<String>]| -> String {
-            rows.iter()
-                .filter(|row| row.get(2) == first.get(2))
-                .filter_map(|row| row.get(1))
-                .map(String::as_str)
-                .collect()
-        };
-        let details: Details = serde_json::from_str(&json(&details)).unwrap_or_default();
-        let damaged = || Failure::Refused(format!("the rows of {table} with {condition} are damaged"));
-        let last: u64 = first.first().and_then(|it| it.parse().ok()).ok_or_else(damaged)?;
+        let stored = self.read_complete(connection, &batch.plan, batch.is_sparse).await?;
+        let Some(Last { number: last, id, rejections, details }) = stored else { return Ok(State::First) };
         // A former owner also gets this error, and then notices that it is fenced.
-        if last > number || last == number && first.get(2) != Some(&guid(batch_id(&batch.plan))) {
+        if last > number || last == number && id != guid(batch_id(&batch.plan)) {
             return Err(Failure::Refused(format!(
                 "the database already has a batch {last}, so the offsets of the delivery were restored or another \
                  process runs this task: reset the delivery, or accept duplicates with DELETE FROM {table} WHERE \
                  {condition}"
             )));
         }
-        if number - last > 1 && !batch.is_sparse {
-            let gap = format!(
-                "the database lacks the batches {} to {}, for example after a restore",
-                last + 1,
-                number - 1
-            );
-            if !details.offsets.is_empty() {
-                return Err(Failure::Behind(gap, details.offsets));
-            }
-            return Err(Failure::Refused(format!(
-                "{gap}: reset the delivery, or accept the gap with DELETE FROM {table} WHERE {condition}"
-            )));
-        }
         if last < number {
             return Ok(State::Next);
         }
-        let stored = serde_json::from_str(&json(&parts)).map_err(|_| damaged())?;
+        let stored = serde_json::from_str(&rejections).map_err(|_| self.damaged(&batch.plan))?;
         Ok(State::Committed(details.rejections(stored, batch)))
     }
 
@@ -128,14 +156,19 @@ impl Progress {
         batch: &Batch,
         rejections: &[Rejection],
     ) -> Result<(), Failure> {
-        let Batch { plan, records, .. } = batch;
-        let stored: Vec<StoredRejection> = rejections
-            .iter()
-            .map(|it| (records[it.index].partition, records[it.index].offset, it.reason.clone()))
-            .collect();
-        connection.run(&format!("DELETE FROM {} WHERE {}", self.table, full_condition(plan))).await?;
-        self.insert(connection, plan, plan.task.into(), &ascii_json(&stored)).await?;
-        self.insert(connection, plan, details_task(plan), &ascii_json(&Details::new(batch, rejections))).await
+        let plan = &batch.plan;
+        let condition = condition_with(plan, &[details_task(plan), pieces::task(plan)]);
+        connection.run(&format!("DELETE FROM {} WHERE {condition}", self.table)).await?;
+        self.insert(
+            connection,
+            plan,
+            plan.task.into(),
+            0,
+            &ascii_json(&stored_rejections(batch, rejections)),
+        )
+        .await?;
+        self.insert(connection, plan, details_task(plan), 0, &ascii_json(&Details::new(batch, rejections)))
+            .await
     }
 
     async fn insert(
@@ -143,11 +176,12 @@ impl Progress {
         connection: &Connection,
         plan: &Plan,
         task: i64,
+        first_part: usize,
         json: &str,
     ) -> Result<(), Failure> {
         let Plan { delivery_id, number, .. } = plan;
         let id = guid(batch_id(plan));
-        for (part, start) in (0..json.len()).step_by(PART_BYTES_MAX).enumerate() {
+        for (part, start) in (first_part..).zip((0..json.len()).step_by(PART_BYTES_MAX)) {
             let statement = format!(
                 "INSERT INTO {} (delivery_id, task, part, name, batch, batch_id, rejections) \
                  VALUES ('{delivery_id}', {task}, {part}, $1, {number}, '{id}', $2)",

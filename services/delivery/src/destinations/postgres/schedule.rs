@@ -87,17 +87,22 @@ pub(super) fn undone(sequence: &[&Step], table: &Table, traits: &Traits) -> Vec<
     undone
 }
 
-/// Whether the next change of each step's key sets the same columns, and the step is small and has its required values.
+/// Whether the next change of each step's key sets the same columns, and can replace the step.
 fn replaced(steps: &[&Step], table: &Table) -> Vec<bool> {
     let mut next: BTreeMap<&str, &Shape> = BTreeMap::new();
     let mut replaced = vec![false; steps.len()];
     for (step, is_replaced) in steps.iter().zip(&mut replaced).rev() {
-        let mut values = step.shape.columns.iter().zip(&step.texts);
-        *is_replaced = matches!(&step.keys[..], [key] if next.get(key.as_str()) == Some(&&step.shape))
-            && step.shape.merged.is_none()
-            && step.texts.iter().flatten().map(String::len).sum::<usize>() <= REPLACED_BYTES_MAX
-            && values.all(|(at, text)| text.is_some() || !table.columns[*at].is_required);
+        *is_replaced = is_replaceable(step, table) && next.get(step.keys[0].as_str()) == Some(&&step.shape);
         next.extend(step.keys.iter().map(|key| (key.as_str(), &step.shape)));
     }
     replaced
+}
+
+/// Whether the step changes one row, is small, and has its required values.
+pub(super) fn is_replaceable(step: &Step, table: &Table) -> bool {
+    let mut values = step.shape.columns.iter().zip(&step.texts);
+    step.keys.len() == 1
+        && step.shape.merged.is_none()
+        && step.texts.iter().flatten().map(String::len).sum::<usize>() <= REPLACED_BYTES_MAX
+        && values.all(|(at, text)| text.is_some() || !table.columns[*at].is_required)
 }

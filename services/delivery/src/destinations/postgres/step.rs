@@ -20,7 +20,7 @@ pub(crate) enum Missing {
     Null,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Action {
     Append,
     Upsert,
@@ -35,7 +35,7 @@ pub(super) enum Action {
 }
 
 /// Steps of the same shape have the same statements.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Shape {
     pub(super) action: Action,
     /// Positions in the table.
@@ -94,6 +94,12 @@ impl Encoder<'_> {
         let shape = Shape { action, columns: Vec::new(), merged: None };
         let mut step =
             Step { shape, texts: Vec::new(), keys: Vec::new(), position, offset: self.record.offset };
+        if !self.table.exists()
+            && let Some(key) = self.catalog.rules.untyped_key(&change)
+        {
+            step.keys.push(array([Some(key)].into_iter()));
+            return Ok(step);
+        }
         for row in rows.into_iter().flatten() {
             self.add(row, unchanged, &mut step)?;
         }

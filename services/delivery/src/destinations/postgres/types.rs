@@ -191,15 +191,19 @@ impl Dialect for Types {
 
     fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
         match self.product {
-            Product::Postgres => {
-                Target { types: self, sql_type: &column.sql_type, kind: &column.kind, reading }.cell(value)
+            Product::Postgres => Target {
+                types: self,
+                sql_type: &column.sql_type,
+                kind: &column.kind,
+                is_added: column.is_added,
+                reading,
             }
+            .cell(value),
             Product::Redshift => column.kind.cell(value, reading.rounds),
         }
     }
 
-    /// The server must convert a stored value to what a delivery would write into the new type. That does not hold
-    /// for the text of a float or a timestamp.
+    /// The server must convert a stored value to what a delivery would write into the new type.
     fn common_type(&self, stored: &str, wanted: &str) -> Option<String> {
         if let Some((stored, wanted)) = stored.strip_suffix("[]").zip(wanted.strip_suffix("[]")) {
             return Some(self.common_type(stored, wanted)? + "[]");
@@ -210,6 +214,8 @@ impl Dialect for Types {
             ("date", "timestamp without time zone") | ("boolean" | "uuid" | "numeric" | "json", "text") => {
                 true
             }
+            ("real" | "double precision" | "date" | "time without time zone", "text") => true,
+            (_, "text") if stored.starts_with("timestamp") => true,
             (_, "text" | "numeric") => places(stored).is_some(),
             _ => {
                 let (whole, scale) = places(stored)?;

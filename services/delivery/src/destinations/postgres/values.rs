@@ -1,14 +1,15 @@
 //! The values that only PostgreSQL stores, and Debezium's encodings, for which the column's type replaces a schema.
 
 use std::borrow::Cow;
+use std::fmt::{Display, LowerExp};
 use std::ops::Range;
 
 use rows::{ConnectType, Value, field};
 use schemas::avro::TimeUnit;
 
 use super::types::{Types, element, split_type, text};
-use crate::destinations::tables::Reading;
 use crate::destinations::tables::cell::{Cell, Converted, Kind};
+use crate::destinations::tables::{Dialect, Reading};
 
 const DAY_MICROS: i64 = 86_400_000_000;
 /// The calendar repeats after 400 years.
@@ -24,6 +25,7 @@ pub(super) struct Target<'a> {
     pub(super) types: &'a Types,
     pub(super) sql_type: &'a str,
     pub(super) kind: &'a Kind,
+    pub(super) is_added: bool,
     pub(super) reading: Reading,
 }
 
@@ -45,12 +47,33 @@ impl Target<'_> {
         name.rsplit('.').next().unwrap_or_default().to_owned()
     }
 
-    /// None if the value is not encoded.
+    /// What the server's assignment to a narrower type gives, if the user permits rounding.
+    fn assigned(self, value: &Value<'_>) -> Option<Value<'static>> {
+        let whole = |number: f64| Value::Double(number.round_ties_even());
+        Some(match (self.kind.without_null(), value) {
+            _ if !self.reading.rounds || self.is_added => return None,
+            (Kind::Integer { .. }, Value::Float(number)) => whole((*number).into()),
+            (Kind::Integer { .. }, Value::Double(number)) => whole(*number),
+            (Kind::Integer { .. }, Value::Decimal { .. }) => {
+                Value::Number(text(Kind::Decimal(Some((19, 0))).cell(value, true).ok()?)?.into_owned().into())
+            }
+            (Kind::Date { .. }, Value::Timestamp { micros, .. }) if micros.saturating_abs() != i64::MAX => {
+                Value::Date { days: micros.div_euclid(DAY_MICROS).try_into().ok()? }
+            }
+            (Kind::Text { chars_max, .. }, Value::String(text)) if text.len() > *chars_max => {
+                let (kept, rest) = text.split_at(text.char_indices().nth(*chars_max)?.0);
+                rest.bytes().all(|byte| byte == b' ').then(|| Value::String(kept.to_owned().into()))?
+            }
+            _ => return None,
+        })
+    }
+
+    /// None if the value stays as it is.
     fn decoded(self, value: &Value<'_>) -> Converted<Option<Value<'static>>> {
         let is_array = self.sql_type.ends_with("[]");
         let unit = |digits: u32| if digits <= 3 && !is_array { TimeUnit::Millis } else { TimeUnit::Micros };
         let encoding = match (self.kind.without_null(), value) {
-            _ if self.reading.has_schema => return Ok(None),
+            _ if self.reading.has_schema => return Ok(self.assigned(value)),
             (Kind::Decimal(Some((_, scale))), Value::String(_)) => {
                 let read = self.types.decimals.read(value, scale.rem_euclid(SCALES) as i32);
                 return read.map_err(|_| "it is valid both as digits and as Base64; set decimal.format");
@@ -79,6 +102,15 @@ impl Target<'_> {
         let is_typed = self.reading.has_schema || self.types.is_debezium;
         let special = match (self.kind.without_null(), value) {
             (Kind::Parsed, _) => self.parsed(value),
+            (Kind::Text { chars_max: usize::MAX, .. }, _) if self.is_added && self.types.has_new_defaults => {
+                self.printed(value)
+            }
+            // As in the JDBC sinks.
+            (Kind::Json, Value::String(json))
+                if is_typed && !self.is_added && self.types.has_new_defaults =>
+            {
+                rows::parse_json(json.as_bytes()).is_ok().then(|| json.to_string())
+            }
             // The source has converted its stored values in this way.
             (Kind::Double, Value::Float(float)) if self.types.is_debezium => {
                 return Ok(Cell::Double((*float).into()));
@@ -95,6 +127,23 @@ impl Target<'_> {
             _ => None,
         };
         special.map_or_else(|| self.kind.cell(value, self.reading.rounds), |text| Ok(Cell::Text(text.into())))
+    }
+
+    /// A float or a time as the server prints it, so that it equals those that were stored when the column became text.
+    fn printed(self, value: &Value<'_>) -> Option<String> {
+        let (sql_type, zone) = match *value {
+            Value::Float(number) => return printed_float(number, f32::DIGITS),
+            Value::Double(number) => return printed_float(number, f64::DIGITS),
+            Value::Date { .. } => ("date", ""),
+            Value::Time { .. } => ("time without time zone", ""),
+            Value::Timestamp { has_zone, .. } => {
+                ("timestamp with time zone", if has_zone { "+00" } else { "" })
+            }
+            _ => return None,
+        };
+        let kind = self.types.kind(sql_type);
+        let cell = Target { sql_type, kind: &kind, ..self }.decoded_cell(value).ok()?;
+        Some(text(cell)?.replace('T', " ").replace('Z', zone))
     }
 
     /// The infinities, and times outside of the years 1 to 9999.
@@ -152,6 +201,15 @@ impl Target<'_> {
             _ => None,
         }
     }
+}
+
+/// None unless the number is finite.
+fn printed_float(number: impl Display + LowerExp, digits: u32) -> Option<String> {
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e')?;
+    let exponent: i64 = exponent.parse().ok()?;
+    let is_plain = (-4..i64::from(digits)).contains(&exponent);
+    Some(if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+03}") })
 }
 
 /// The names in capitals are those of Debezium's `decimal.handling.mode=string`.

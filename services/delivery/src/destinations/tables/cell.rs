@@ -141,6 +141,8 @@ pub(crate) type Converted<T> = Result<T, &'static str>;
 
 const OTHER_TYPE: &str = "it has another type";
 const INEXACT: &str = "it would be rounded or is out of range";
+const OTHER_YEAR: &str =
+    "its year is out of range; make it a column of strings with ALTER TABLE, or change it with jq";
 const NEEDS_ROUNDING: &str = "it would be rounded, which needs rounding=true";
 pub(super) const CHANGED_TEXT: &str =
     "it is a text that would change as a number; declare its type in column.types";
@@ -330,7 +332,7 @@ fn timestamp(value: &Value<'_>, years: &RangeInclusive<i16>, zone: Option<&TimeZ
         (seconds, _) => seconds.unwrap_or(0),
     };
     let time = time.checked_sub(SignedDuration::from_secs(offset_seconds.into()));
-    time.ok().filter(|time| years.contains(&time.year())).ok_or(INEXACT)
+    time.ok().filter(|time| years.contains(&time.year())).ok_or(OTHER_YEAR)
 }
 
 fn json_object<'a>(value: &'a Value<'_>) -> Converted<Cow<'a, str>> {

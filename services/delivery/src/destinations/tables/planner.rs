@@ -47,12 +47,26 @@ impl Layout {
 
 impl Table {
     pub(crate) async fn layout(&self, dialect: &dyn Dialect, rules: &Rules, batch: &Batch) -> Layout {
+        self.layout_from(dialect, rules, batch, &BTreeMap::new()).await
+    }
+
+    /// Leaves out the records before these offsets.
+    pub(crate) async fn layout_from(
+        &self,
+        dialect: &dyn Dialect,
+        rules: &Rules,
+        batch: &Batch,
+        starts: &BTreeMap<i32, i64>,
+    ) -> Layout {
         let mut planner = Planner::new(self, dialect, rules);
         let mut accepted = Vec::new();
         let mut truncates = Vec::new();
         let mut rejections = Vec::new();
         for (index, record) in batch.records.iter().enumerate() {
             share_thread(index).await;
+            if starts.get(&record.partition).is_some_and(|start| record.offset < *start) {
+                continue;
+            }
             planner.source = Some((&*batch.decoder, record));
             let change = rules.changes.change(&*batch.decoder, record);
             match change.and_then(|it| planner.add_change(&it, batch.decoder.has_schema(record)).map(|()| it))
@@ -127,9 +141,15 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Whether the change is a delete that leaves the type of the key to the first row.
+    pub(crate) fn is_early(&self, change: &Change<'_>) -> bool {
+        !self.table.exists() && self.rules.untyped_key(change).is_some()
+    }
+
     fn add_change(&mut self, change: &Change<'_>, has_schema: bool) -> Result<(), RowError> {
         match change {
             Change::Skip | Change::Truncate => Ok(()),
+            _ if self.is_early(change) => Ok(()),
             Change::Append { row, columns } => self.add(&Row::new(), row, *columns, has_schema),
             Change::Delete { key } => self.add(key, key, None, has_schema),
             Change::Move { from, to } => {
@@ -222,7 +242,8 @@ impl<'a> Planner<'a> {
         let expected = &self.table.key;
         if self.table.exists() && *expected != names {
             return Err(RowError(format!(
-                "the record's key lacks the fields of the table's key {expected:?}"
+                "the record's key has the fields {names:?}, but the table's key is {expected:?}: change the key of the \
+                 table, or set key.fields"
             )));
         }
         Ok(names)
@@ -311,15 +332,40 @@ impl<'a> Planner<'a> {
         if self.check(column, value, draft, false).is_ok() {
             return Ok(());
         }
-        let mut wider = self.wider_types(at, column, value).into_iter().map(|it| self.retyped(column, it));
-        let Some(wider) = wider.find(|it| self.check(it, value, draft, false).is_ok()) else {
-            return self.check(column, value, draft, self.rules.fitting.rounds);
+        let wider = self.wider_types(at, column, value, draft.has_schema);
+        let find = |rounds: bool| {
+            wider
+                .iter()
+                .map(|it| self.retyped(column, it.clone()))
+                .find(|it| self.check(it, value, draft, rounds).is_ok())
         };
-        draft.widened.insert(at, wider);
-        Ok(())
+        let wider =
+            find(false).or_else(|| find(true).filter(|_| self.check(column, value, draft, true).is_err()));
+        let checked = self.check(wider.as_ref().unwrap_or(column), value, draft, self.rules.fitting.rounds);
+        draft.widened.extend(wider.map(|it| (at, it)));
+        checked.map_err(|why| self.with_declaration(at, why))
     }
 
-    fn wider_types(&self, at: usize, column: &TableColumn, value: &Value<'_>) -> Vec<String> {
+    /// Adds the remedy if a column has not got its declared type.
+    fn with_declaration(&self, at: usize, error: RowError) -> RowError {
+        let column = &self.table.columns[at];
+        let declared =
+            self.rules.fitting.declared.iter().find(|it| it.name == column.name && column.is_added);
+        match declared.map(|it| self.declared_type(it, self.table.is_key(at))) {
+            Some(wanted) if wanted != column.sql_type => RowError(format!(
+                "column.types needs ALTER TABLE or a new table to give the column the type {wanted}; {error}"
+            )),
+            _ => error,
+        }
+    }
+
+    fn wider_types(
+        &self,
+        at: usize,
+        column: &TableColumn,
+        value: &Value<'_>,
+        has_schema: bool,
+    ) -> Vec<String> {
         let is_new = at >= self.stored && !self.rules.has_new_defaults;
         let is_text = matches!(value, Value::String(_));
         let is_declared = self.rules.fitting.declared.iter().any(|it| it.name == column.name);
@@ -329,7 +375,10 @@ impl<'a> Planner<'a> {
         // Without a schema, only a value shows that the source's column has become text.
         if is_text
             && self.rules.is_debezium()
-            && matches!(column.kind.without_null(), Kind::Integer { .. } | Kind::Boolean)
+            && matches!(
+                (column.kind.without_null(), has_schema),
+                (Kind::Integer { .. } | Kind::Boolean, _) | (Kind::Decimal(None), false)
+            )
         {
             let text = self.dialect.new_type(Some(&Type::String), self.table.is_key(at));
             return self.dialect.common_type(&column.sql_type, &text).into_iter().collect();

@@ -20,8 +20,10 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
     let columns = "id Int8, at DateTime('Asia/Tokyo'), ms Array(DateTime64(3, 'America/New_York')), \
         items Nested(sku String, n Int32), `user.name` String, j JSON, d String DEFAULT 'none', \
         t Tuple(a Int8, `b, c` Nullable(String), e Enum8('x(' = 3), u UUID), p Point, \
-        s SimpleAggregateFunction(sum, UInt64), m Map(String, Tuple(Decimal(9, 2), Bool))";
+        s SimpleAggregateFunction(sum, UInt64), m Map(String, Tuple(Decimal(9, 2), Bool)), flag UInt8, \
+        codes Array(FixedString(3))";
     let rows = [
+        r#"{"id":0,"flag":true,"codes":["a"],"m":{"k":[1,1]},"t":{"a":true}}"#,
         r#"{"id":1,"at":"2024-01-02 10:00:00","ms":["2024-07-01 01:02:03.004"],"j":{"a":{"b":1}},"s":5,"p":[1,2]}"#,
         r#"{"id":2,"t":{"b, c":"x","a":1},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":[null]}"#,
         r#"{"id":3,"user":{"name":"Ann"},"items":{"sku":["a"],"n":[2]}}"#,
@@ -158,4 +160,19 @@ async fn added_columns_follow_a_schema() {
         assert_eq!(server.open_with("t", &[]).write(&batch_of(number, 0, &[&record])).await, Ok(vec![]));
     }
     assert_eq!(server.sql("SELECT * FROM t ORDER BY a"), "7|12.34\nx|0.1234\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_long_fraction_widens_its_column_and_a_distant_time_names_the_remedy() {
+    let server = Server::start();
+    let first = batch_of(0, 0, &[r#"{"n":0}"#, r#"{"n":0.0012345678901234567}"#]);
+    assert_eq!(server.open_with("numbers", &[]).write(&first).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT max(n), count(_overflow) FROM numbers"), "0.001234567890123457|1\n");
+    server.execute("ALTER TABLE numbers ADD COLUMN d Nullable(Date32)");
+    let second = batch_of(1, 2, &[r#"{"d":"9999-12-31"}"#, r#"{"n":"x"}"#]);
+    let mut destination =
+        server.open_with("numbers", &[("overflow.column", "none"), ("column.types", "n:string")]);
+    let rejections = destination.write(&second).await.unwrap();
+    assert_eq!(rejections.iter().filter(|it| it.reason.contains("ALTER TABLE")).count(), 2, "{rejections:?}");
 }

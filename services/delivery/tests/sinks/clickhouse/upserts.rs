@@ -99,3 +99,48 @@ async fn a_truncate_also_deletes_many_rows_of_another_writer() {
         assert_eq!(server.sql("SELECT count(), min(n) FROM t FINAL"), "1|1\n");
     }
 }
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_truncate_keeps_the_rows_of_other_topics() {
+    let server = Server::start();
+    for batch in crate::truncate_of_one_topic() {
+        assert_eq!(server.open_with("t", &[("mode", "debezium")]).write(&batch).await, Ok(vec![]));
+    }
+    assert_eq!(server.sql("SELECT id FROM t FINAL"), "2\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_tombstone_does_not_choose_the_type_of_the_key() {
+    let server = Server::start();
+    let mut destination = server.open_with("t", &[UPSERT, ("key.fields", "id")]);
+    for batch in crate::tombstone_first() {
+        assert_eq!(destination.write(&batch).await, Ok(vec![]));
+    }
+    assert_eq!(server.sql("SELECT id, toTypeName(id) FROM t FINAL"), "6|Int64\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_placeholder_keeps_its_entry_in_the_overflow_column() {
+    let server = Server::start();
+    let lines = [
+        r#"a|{"x":1,"y":1,"z":1}"#,
+        r#"a|{"x":"big","y":"old"}"#,
+        r#"a|{"x":"__debezium_unavailable_value","z":"new"}"#,
+    ];
+    for size in [1, 3] {
+        let table = format!("t_{size}");
+        for (part, number) in lines.chunks(size).zip(0..) {
+            assert_eq!(
+                server.open_with(&table, &[UPSERT]).write(&keyed_batch(number, part)).await,
+                Ok(vec![])
+            );
+        }
+        assert_eq!(
+            server.sql(&format!("SELECT _overflow FROM {table} FINAL")).trim(),
+            r#"{"x":"big","z":"new"}"#
+        );
+    }
+}

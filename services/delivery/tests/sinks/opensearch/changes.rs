@@ -197,6 +197,34 @@ async fn the_documents_do_not_depend_on_where_batches_end() {
 }
 
 #[tokio::test]
+async fn a_reset_to_the_earliest_records_refills_an_emptied_index() {
+    let search = fake().await;
+    for seed in 0..8 {
+        let history = History::new(seed, Features::ALL);
+        let index = format!("refilled-{seed}");
+        let mut contents = Vec::new();
+        for run in 0..2 {
+            for mut batch in history.cuts().into_iter().next().unwrap() {
+                batch.history = run;
+                batch.plan.time_ms += run as i64 * 60_000;
+                assert_eq!(search.open(&index, &history.settings()).write(&batch).await, Ok(vec![]));
+            }
+            contents.push(search.documents(&index).await);
+            // Without `order.check`, a truncate leaves the positions.
+            let mut truncate = batch_of(0, 0, &[r#"{"op":"t","source":{}}"#]);
+            truncate.plan.time_ms += 30_000 + run as i64 * 60_000;
+            search
+                .open(&index, &[("mode", "debezium"), ("order.check", "false")])
+                .write(&truncate)
+                .await
+                .unwrap();
+            assert!(search.documents(&index).await.is_empty());
+        }
+        assert_eq!(contents[0], contents[1], "{index}");
+    }
+}
+
+#[tokio::test]
 async fn the_newest_change_wins_among_concurrent_tasks() {
     fake().await.check_concurrent_tasks().await;
 }
@@ -209,4 +237,13 @@ async fn a_document_is_its_value_or_the_merged_values() {
 #[tokio::test]
 async fn a_stop_leaves_the_documents_that_later_records_need() {
     fake().await.check_stop().await;
+}
+
+#[tokio::test]
+async fn a_truncate_keeps_the_documents_of_other_topics() {
+    let search = fake().await;
+    for batch in crate::truncate_of_one_topic() {
+        assert_eq!(search.open("t", &[("mode", "debezium")]).write(&batch).await, Ok(vec![]));
+    }
+    assert_eq!(search.documents("t").await, [json!({ "id": 2 })]);
 }

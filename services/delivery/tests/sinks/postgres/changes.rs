@@ -20,6 +20,8 @@ async fn the_table_does_not_depend_on_where_batches_end() {
     a_frequent_key_leaves_few_versions(&server).await;
     missing_fields_follow_the_setting(&server).await;
     a_reset_forgets_positions(&server).await;
+    a_truncate_keeps_the_rows_of_other_topics(&server).await;
+    a_tombstone_does_not_choose_the_type_of_the_key(&server).await;
     tasks_that_share_a_key_keep_the_newer_change(&server).await;
     a_stop_commits_only_whole_records_before_it(&server).await;
     gaps_name_the_offsets_that_the_table_lacks(&server).await;
@@ -261,4 +263,23 @@ async fn gaps_name_the_offsets_that_the_table_lacks(server: &Server) {
         assert_eq!(destination.write(&sparse).await, Ok(vec![]));
     }
     assert_eq!(server.sql("TABLE gaps").await, "1;2");
+}
+
+async fn a_truncate_keeps_the_rows_of_other_topics(server: &Server) {
+    for (table, delivery) in [("one_delivery", "test"), ("two_deliveries", "second")] {
+        for batch in crate::truncate_of_one_topic() {
+            let settings = [DEBEZIUM, &[("positions.table", "of_topics")]].concat();
+            assert_eq!(open(server.port, table, &settings).write(&batch).await, Ok(vec![]));
+            server.sql(&format!("UPDATE of_topics SET name = '{delivery}' WHERE topic = 'other'")).await;
+        }
+        assert_eq!(server.sql(&format!("TABLE {table}")).await, "2");
+    }
+}
+
+async fn a_tombstone_does_not_choose_the_type_of_the_key(server: &Server) {
+    for batch in crate::tombstone_first() {
+        let mut destination = open(server.port, "compacted", &[UPSERT, &[("key.fields", "id")]].concat());
+        assert_eq!(destination.write(&batch).await, Ok(vec![]));
+    }
+    assert_eq!(server.sql("SELECT id, pg_typeof(id) FROM compacted").await, "6|bigint");
 }

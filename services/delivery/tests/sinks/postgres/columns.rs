@@ -19,6 +19,10 @@ async fn new_and_existing_tables_take_real_data() {
     names_match_without_case(&server).await;
     the_sources_definition_replaces_a_schema(&server).await;
     columns_follow_the_schema(&server).await;
+    rounding_assigns_typed_values_as_the_server_does(&server).await;
+    a_string_with_a_schema_is_the_text_of_a_json_column(&server).await;
+    errors_say_what_is_wrong_with_a_key(&server).await;
+    floats_and_times_become_text_as_at_the_source(&server).await;
     only_errors_that_need_a_row_reject_it(&server).await;
     policies_and_views_take_rows(&server).await;
     a_preview_changes_nothing(&server).await;
@@ -222,4 +226,85 @@ async fn a_preview_changes_nothing(server: &Server) {
         server.sql("TABLE tried; SELECT relname, relnatts FROM pg_class WHERE relname ~ '^tried'").await,
         "tried|1"
     );
+}
+
+async fn floats_and_times_become_text_as_at_the_source(server: &Server) {
+    let samples = [
+        ("double", "", json!(1.0), "1"),
+        ("double", "", json!(1e15), "1e+15"),
+        ("double", "", json!(-0.000_012), "-1.2e-05"),
+        ("float", "", json!(0.1), "0.1"),
+        ("float", "", json!(1_234_567.0), "1.234567e+06"),
+        ("int32", "Date", json!(-735_160), "0044-03-15 BC"),
+        ("int64", "MicroTime", json!(1_500_000), "00:00:01.5"),
+        ("int64", "MicroTimestamp", json!(120_000), "1970-01-01 00:00:00.12"),
+        ("string", "ZonedTimestamp", json!("2024-01-01T02:00:00+02:00"), "2024-01-01 00:00:00+00"),
+    ];
+    let event = |is_text: bool| {
+        let mut fields = Vec::new();
+        let mut payload = json!({});
+        for (at, (kind, name, value, _)) in samples.iter().enumerate() {
+            let name = (!is_text && !name.is_empty()).then(|| format!("io.debezium.time.{name}"));
+            fields.push(json!({"field": format!("c{at}"), "type": if is_text { "string" } else { kind }, "name": name}));
+            payload[format!("c{at}")] = if is_text { json!("x") } else { value.clone() };
+        }
+        json!({"schema": {"type": "struct", "fields": fields}, "payload": payload}).to_string()
+    };
+    let records = keyed(&[(1, event(false)), (2, event(true))]);
+    let expected =
+        format!("1|{};2{}", samples.each_ref().map(|it| it.3).join("|"), "|x".repeat(samples.len()));
+    server.sql("ALTER USER weir SET TimeZone = 3; ALTER USER weir SET DateStyle = German").await;
+    for size in [1, 2] {
+        let table = format!("texts_{size}");
+        for (part, number) in records.chunks(size).zip(0..) {
+            assert_eq!(
+                open(server.port, &table, UPSERT).write(&batch(number, part.to_vec())).await,
+                Ok(vec![])
+            );
+        }
+        assert_eq!(server.sql(&format!("TABLE {table} ORDER BY id")).await, expected);
+    }
+    let bare = keyed(&[(1, r#"{"op":"c","after":{"n":1.5}}"#), (2, r#"{"op":"c","after":{"n":"x"}}"#)]);
+    assert_eq!(open(server.port, "texts", DEBEZIUM).write(&batch(0, bare)).await, Ok(vec![]));
+    assert_eq!(server.sql("ALTER USER weir RESET ALL; TABLE texts ORDER BY id").await, "1|1.5;2|x");
+}
+
+async fn a_string_with_a_schema_is_the_text_of_a_json_column(server: &Server) {
+    let schema = json!({"type": "struct", "fields": [{"field": "v", "type": "string"}]});
+    let event = |text: &str| json!({"schema": schema, "payload": {"v": text}}).to_string();
+    server.sql("CREATE TABLE trees (id serial, v jsonb)").await;
+    let batch = batch_of(0, 0, &[&event(r#"{"a":1}"#), &event("word"), r#"{"v":"[]"}"#]);
+    assert_eq!(open(server.port, "trees", &[NEW]).write(&batch).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT jsonb_typeof(v) FROM trees ORDER BY id").await, "object;string;string");
+}
+
+async fn errors_say_what_is_wrong_with_a_key(server: &Server) {
+    let batch = crate::keyed_batch(0, &[r#"{"id":1}|{}"#, r#"{"id":1,"t":2}|{}"#]);
+    let rejections = open(server.port, "grown", UPSERT).write(&batch).await.unwrap();
+    assert!(rejections[0].reason.contains(r#"has the fields ["id", "t"]"#), "{rejections:?}");
+    server.sql("CREATE TABLE late (id int PRIMARY KEY DEFERRABLE)").await;
+    assert!(open(server.port, "late", UPSERT).test().await.unwrap_err().to_string().contains("DEFERRABLE"));
+}
+
+async fn rounding_assigns_typed_values_as_the_server_does(server: &Server) {
+    let fields = json!([
+        {"field": "d", "type": "int64", "name": "org.apache.kafka.connect.data.Timestamp"},
+        {"field": "f", "type": "double"},
+        {"field": "n", "type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "1"}},
+        {"field": "v", "type": "string"},
+    ]);
+    let events = ["ä    ", "abcd"].map(|text| {
+        let payload = json!({"d": -1, "f": 2.5, "n": "GQ==", "v": text});
+        json!({"schema": {"type": "struct", "fields": fields}, "payload": payload}).to_string()
+    });
+    server.sql("CREATE TABLE narrow (d date, f int, n int, v varchar(3))").await;
+    for (number, rounding, rejected) in [(0, "false", vec![0, 1]), (1, "true", vec![1])] {
+        let batch = batch_of(number, 0, &[&events[0], &events[1]]);
+        let mut destination = open(server.port, "narrow", &[NEW, ("rounding", rounding)]);
+        assert_eq!(indexes(&destination.write(&batch).await.unwrap()), rejected);
+    }
+    server
+        .sql("INSERT INTO narrow SELECT timestamp '1969-12-31 23:59:59.999', 2.5::float8, 2.5, 'ä    '")
+        .await;
+    assert_eq!(server.sql("SELECT count(*) FROM narrow GROUP BY d, f, n, v").await, "2");
 }

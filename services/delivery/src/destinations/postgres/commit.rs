@@ -1,0 +1,144 @@
+//! The transactions of a batch: usually one, or several if a row changes very often.
+
+use super::Postgres;
+use super::catalog::Catalog;
+use super::connection::{Connection, QueryError};
+use super::load::Load;
+use super::positions::Positions;
+use super::progress::{Pieces, State};
+use super::redshift;
+use super::versions::Versions;
+use crate::batch::Batch;
+use crate::changes::Mode;
+use crate::destination::{Failure, Rejection};
+use crate::destinations::tables::PLANS_MAX;
+
+impl Postgres {
+    pub(super) async fn commit(
+        &self,
+        connection: &Connection,
+        batch: &Batch,
+    ) -> Result<Vec<Rejection>, Failure> {
+        let Catalog { types, table: name, rules, .. } = &self.catalog;
+        // The rows that Redshift has rejected, in the order of the batch.
+        let mut bad_rows: Vec<Rejection> = Vec::new();
+        for _ in 0..PLANS_MAX {
+            connection.begin().await?;
+            let state = self.progress.lock(connection, batch).await?;
+            if let State::Committed(rejections) = state {
+                connection.run("ROLLBACK").await?;
+                return Ok(rejections);
+            }
+            let stored = self.catalog.lock(connection).await?;
+            let mut pieces = match rules.changes.mode() {
+                Mode::Append => Pieces::default(),
+                _ => self.progress.pieces(connection, &batch.plan).await?,
+            };
+            let layout = stored.layout_from(types, rules, batch, pieces.ends()).await;
+            if layout.table != stored {
+                // In a transaction of its own, because it blocks readers, and two tasks with locks would deadlock.
+                connection.run("ROLLBACK").await?;
+                let forget = self.positions.as_ref().filter(|_| !stored.exists()).map(Positions::forget_rows);
+                self.catalog.change(connection, &stored, &layout.table, forget).await?;
+                continue;
+            }
+            let truncates = !layout.truncates.is_empty();
+            if let Some(positions) = &self.positions {
+                positions.lock(connection, truncates).await?;
+                if matches!(state, State::First) && pieces.ends().is_empty() {
+                    positions.rewind(connection, batch).await?;
+                }
+            }
+            let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
+            load.positions = self.positions.as_ref();
+            let mut rejections = [layout.rejections, bad_rows.clone()].concat();
+            let mut indexes = layout.accepted;
+            if self.staging.is_some() {
+                rejections.extend(redshift::check(&load, &indexes).await);
+            }
+            remove_rejected(batch, &mut rejections, &mut indexes);
+            let earlier = pieces.rejections(batch);
+            match &self.staging {
+                _ if indexes.is_empty() => {}
+                None => {
+                    let write = self.write_pieces(load, &indexes, &rejections, &mut pieces, truncates);
+                    let Some(found) = Box::pin(write).await? else { continue };
+                    rejections.extend(found);
+                }
+                Some(staging) => match Box::pin(staging.load(&load, &indexes)).await {
+                    Err(QueryError { reason: Some(_), .. }) if bad_rows.is_empty() => {
+                        connection.run("ROLLBACK").await?;
+                        bad_rows = Box::pin(staging.search(&load, &indexes)).await?;
+                        continue;
+                    }
+                    result => result?,
+                },
+            }
+            rejections.extend(earlier);
+            remove_rejected(batch, &mut rejections, &mut indexes);
+            self.progress.store(connection, batch, &rejections).await?;
+            connection.run("COMMIT").await?;
+            return Ok(rejections);
+        }
+        Err(Failure::Unavailable(format!(
+            "the columns of the table {name} keep changing, or another process runs this task"
+        )))
+    }
+
+    /// Returns the server's rejections, and leaves the last transaction open. None if the table or the progress has
+    /// changed between two transactions. `known` has the other rejections, in their order.
+    async fn write_pieces(
+        &self,
+        mut load: Load<'_>,
+        mut indexes: &[usize],
+        mut known: &[Rejection],
+        pieces: &mut Pieces,
+        truncates: bool,
+    ) -> Result<Option<Vec<Rejection>>, Failure> {
+        let Load { connection, catalog, table, batch, positions, .. } = load;
+        let mut found = Vec::new();
+        let mut start = 0;
+        loop {
+            let mut versions = Versions::default();
+            let mut rejections = load.run(indexes, &mut versions).await?;
+            found.extend_from_slice(&rejections);
+            indexes = &indexes[indexes.partition_point(|it| versions.admits(*it))..];
+            let is_last = indexes.is_empty() || batch.stops_at_rejection && !found.is_empty();
+            let Some(end) = versions.end.filter(|_| !is_last) else { return Ok(Some(found)) };
+            let (passed, later) = known.split_at(known.partition_point(|it| it.index < end));
+            rejections.extend_from_slice(passed);
+            self.progress
+                .store_piece(connection, batch, &batch.records[start..end], &rejections, pieces)
+                .await?;
+            connection.run("COMMIT").await?;
+            known = later;
+            start = end;
+
+            connection.begin().await?;
+            self.progress.lock(connection, batch).await?;
+            if !self.progress.has_only(connection, &batch.plan, pieces).await?
+                || catalog.lock(connection).await? != *table
+            {
+                connection.run("ROLLBACK").await?;
+                return Ok(None);
+            }
+            if let Some(positions) = positions {
+                positions.lock(connection, truncates).await?;
+            }
+            load = Load::new(connection, catalog, table, batch).await?;
+            load.positions = positions;
+        }
+    }
+}
+
+/// Sorts the rejections. If the batch stops at the first one, the later records and rejections are removed too.
+fn remove_rejected(batch: &Batch, rejections: &mut Vec<Rejection>, indexes: &mut Vec<usize>) {
+    rejections.sort_by_key(|rejection| rejection.index);
+    rejections.dedup_by_key(|rejection| rejection.index);
+    if let Some(first) = rejections.first().filter(|_| batch.stops_at_rejection) {
+        let end = batch.record_start(first.index);
+        indexes.retain(|index| *index < end);
+        rejections.truncate(1);
+    }
+    indexes.retain(|index| rejections.binary_search_by_key(index, |it| it.index).is_err());
+}
