@@ -29,6 +29,8 @@ pub(super) struct Input {
     pub(super) has_letters: bool,
     /// A pattern has selected the topic.
     pub(super) is_matched: bool,
+    /// One task gets all partitions, because only a lane orders its changes. A pattern spreads its topics instead.
+    pub(super) has_one_lane: bool,
 }
 
 impl Input {
@@ -39,6 +41,7 @@ impl Input {
             tasks: of.tasks,
             has_letters: false,
             is_matched: of.has_pattern(),
+            has_one_lane: of.has_pattern() && of.keyed_changes().is_some_and(|it| it.keeps_positions()),
         }
     }
 
@@ -49,6 +52,7 @@ impl Input {
             tasks: 1,
             has_letters: true,
             is_matched: false,
+            has_one_lane: false,
         }
     }
 
@@ -77,7 +81,7 @@ pub(super) struct Header {
     pub(super) staged: Option<Staged>,
     /// The earliest time of a further plan.
     pub(super) time_ms_min: i64,
-    /// Set if the topic had fewer partitions than the delivery has tasks.
+    /// Set if the topic has fewer lanes than the delivery has tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) lanes: Option<u32>,
     /// The lane has ended, because `version` has another number of tasks.
@@ -94,9 +98,11 @@ pub(super) struct Header {
 
 impl Header {
     /// With a new delivery id.
-    pub(super) fn new(kafka: &Connections, tasks: u32, topic_id: Uuid, partitions: i32) -> Header {
+    pub(super) fn new(kafka: &Connections, input: &Input, topic_id: Uuid, partitions: i32) -> Header {
         let delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
-        let lanes = Some(partitions.unsigned_abs()).filter(|count| *count < tasks);
+        let tasks = input.tasks;
+        let lanes = Some(if input.has_one_lane { 1 } else { partitions.unsigned_abs() })
+            .filter(|count| *count < tasks);
         Header { delivery_id, topic_id: topic_id.0, tasks, partitions, lanes, ..Header::default() }
     }
 

@@ -39,8 +39,10 @@ impl OutdatedLetters<'_> {
         }
         let session = Journal::new(self.kafka, &input.group, 0).open().await?;
         let stored = Lanes::read(self.kafka, &input, Scope::All).await?.progress(0).unwrap_or_default();
-        let header =
-            Header { version: stored.header.version, ..Header::new(self.kafka, 1, topic_id, partitions) };
+        let header = Header {
+            version: stored.header.version,
+            ..Header::new(self.kafka, &input, topic_id, partitions)
+        };
         let mut next = Progress { header, offsets: earliest, ..Progress::default() };
         for (partition, offset) in &mut next.offsets {
             *offset = stored.offsets.get(partition).map_or(*offset, |handled| (*handled).max(*offset));

@@ -43,7 +43,7 @@ pub async fn reset_at(
         letters
             .starts
             .extend(offsets.iter().map(|(index, start)| ((id, *index), if is_new { 0 } else { *start })));
-        let mut header = Header::new(kafka, input.tasks, id, partitions);
+        let mut header = Header::new(kafka, &input, id, partitions);
         header.version = version.unwrap_or(0);
         header.history = match is_new_history {
             true => kafka.host.entropy().u64(),

@@ -162,7 +162,7 @@ impl Runner {
     }
 
     fn without_offsets(&self, lanes: &Lanes) -> Progress {
-        let header = Header::new(&self.task.kafka, self.input.tasks, lanes.topic_id, lanes.partitions);
+        let header = Header::new(&self.task.kafka, &self.input, lanes.topic_id, lanes.partitions);
         Progress { header: Header { version: self.task.version, ..header }, ..Progress::default() }
     }
 }

@@ -179,3 +179,24 @@ async fn a_field_names_only_safe_tables_and_only_a_limited_number_also_after_a_r
     let status = Running::start(node.task(&settings)).until(|status| status.records == 10_001).await;
     assert_eq!((status.dead_letters, tables(&lake)), (10_000, "a=3 b_c=1".to_owned()));
 }
+
+#[tokio::test]
+async fn one_task_has_all_partitions_of_a_matched_topic_with_changes() {
+    let mut node = Node::start(2, &[]).await;
+    let (lake, _) = lake_for(&mut node);
+    let to = format!("iceberg+file://{}/t", lake.path().display());
+    let settings = pattern(&[
+        ("topic.pattern", "t"),
+        ("to", &to),
+        ("prefix", ""),
+        ("defaults", "0.3"),
+        ("mode", "upsert"),
+        ("tasks", "2"),
+    ]);
+    task::reset(&node.kafka(), &definition(&settings)).await.unwrap();
+    node.produce(&rows(0..2, 2), true).await;
+    let tasks = [0, 1].map(|index| Running::start(Task { index, ..node.task(&settings) }));
+    let counts = || tasks.each_ref().map(|it| it.status.borrow().records);
+    until(async || counts().iter().sum::<u64>() == 2).await;
+    assert!(counts().contains(&2));
+}
