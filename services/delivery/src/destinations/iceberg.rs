@@ -7,6 +7,7 @@ mod appends;
 mod assembly;
 mod catalog;
 mod creation;
+mod encodings;
 mod files;
 mod history;
 mod inference;

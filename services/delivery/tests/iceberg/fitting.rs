@@ -107,3 +107,24 @@ fn fields_without_a_column_can_be_dropped_at_all_levels() {
         assert_eq!(read(&context, &["l"]).await, [r#"[{"a":1}]"#, r#"[{"a":2}]"#]);
     });
 }
+
+#[test]
+fn the_encodings_of_connect_fit_existing_columns_with_a_setting() {
+    simulate(1, |_, context| async move {
+        let schema = json!({"fields": [
+            {"field": "d", "name": "io.debezium.time.Date"},
+            {"field": "t", "name": "io.debezium.time.Timestamp"},
+            {"field": "l", "type": "array", "items": {"name": "io.debezium.time.ZonedTimestamp"}},
+            {"field": "b", "type": "bytes"},
+        ]});
+        let value =
+            json!({"d": 1, "t": "2020-01-01T00:00:00Z", "l": [1000, "2020-01-01T00:00:00"], "b": "AQ=="});
+        let mut strict = open(&[], &context);
+        strict.write(&one(0, json!({"schema": schema, "payload": {}}))).await.unwrap();
+        assert_eq!(indexes(&strict.write(&one(1, value.clone())).await.unwrap()), [0]);
+        assert_eq!(open(&[("types.decode", "true")], &context).write(&one(2, value)).await, Ok(Vec::new()));
+        let expected =
+            r#""1970-01-02" "2020-01-01T00:00:00" ["1970-01-01T00:00:01Z","2020-01-01T00:00:00Z"] "AQ==""#;
+        assert_eq!(read(&context, &["d", "t", "l", "b"]).await[0], expected);
+    });
+}

@@ -25,6 +25,9 @@ settings! { SETTINGS;
     REWRITES: Flag = Flag, "schema.rewrite", Output,
         "Rewrites a table that Weir has created for [other changes of a type](../guides/delivery-iceberg.md#changed-types). \
          With `defaults=0.3`, it is on, but for `mode=append` only for the guessed types of new columns.";
+    DECODES: Flag = Flag, "types.decode" = "false", Output,
+        "A date column takes days, a time or timestamp column milliseconds, and a binary column Base64. \
+         A time without an offset is in UTC.";
     COPIES: Choice<bool> = Choice(&[("merge-on-read", false), ("copy-on-write", true)]),
         "write.mode" = "merge-on-read", Operation,
         "Whether a change writes a position delete, or rewrites the file of its row.";
@@ -50,6 +53,7 @@ pub(super) struct Settings {
     pub(super) has_identifier_fields: bool,
     pub(super) growth: Growth,
     pub(super) drops_unknown_fields: bool,
+    pub(super) decodes_types: bool,
     pub(super) rewrites: bool,
     /// A new column gets its type from its first record, and not from its first batch.
     pub(super) settles_types: bool,
@@ -98,6 +102,7 @@ impl Settings {
             has_identifier_fields: options.get(&IDENTIFIER_FIELDS)?,
             drops_unknown_fields: evolution == Evolution::Ignore,
             growth: if evolution == Evolution::Grow { Growth::AddAndWiden } else { Growth::None },
+            decodes_types: options.get(&DECODES)?,
             copies_on_write: options.get(&COPIES)?,
             maintenance,
             creates_table: options.get(&CREATES)?,

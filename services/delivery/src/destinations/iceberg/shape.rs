@@ -99,6 +99,7 @@ impl<'a> Shape<'a> {
 
     /// Gives the fields of a key the names of their columns, and numbers the form that a text column stores.
     pub(super) fn key_of(&self, key: &mut Row<'_>, columns: &[Column]) -> Result<Key, RowError> {
+        self.settings.decode_row(key, columns);
         for (name, value) in key.iter_mut() {
             let Some(column) = columns.iter().find(|it| self.settings.is_same_name(&it.name, name)) else {
                 continue;
@@ -188,6 +189,7 @@ impl<'a> Shape<'a> {
         if self.settings.drops_unknown_fields && self.base.is_some() {
             self.drop_unknown_fields(row, &self.columns);
         }
+        self.settings.decode_row(row, &self.columns);
         let mut rules = Rules { key: &self.key, ..self.settings.fitting.rules(has_schema) };
         rules.overflow = rules.overflow.filter(|_| self.may_overflow);
         match rules.overflow {

@@ -19,6 +19,7 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     translate_catalog(work, &table);
     translate_layout(work, &table);
     flow.keep_debezium_encodings(work);
+    work.set("types.decode", "true");
     let key = split_list(&of_table(work, &table, "id-columns"));
     if work.flag("iceberg.tables.upsert-mode-enabled") {
         if key.is_empty() {
