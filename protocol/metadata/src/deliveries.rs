@@ -81,17 +81,13 @@ const OF_OWNER: &[&str] = &[
     DEFAULTS,
     TOPIC_PATTERN,
 ];
-/// With these, a delivery stores state that release 0.2 cannot read.
-const OF_WEIR_VERSION_3: [&str; 8] = [
-    TOPIC_PATTERN,
-    "tables.max",
-    "reject.retry.time",
-    DEFAULTS,
-    SKIP,
-    "on.reject",
-    "order.check",
-    "order.field",
-];
+/// Release 0.2 would stop a delivery that has one of these settings.
+const OF_WEIR_VERSION_3: &str = "body.prefix body.separator body.suffix column.types connect.types content.type \
+    decimal.format defaults deleted.field guarantee jq.expand key.check key.format key.in.document metadata.columns method \
+    missing.fields names.ignore.case null.structs nulls oauth.url on.reject order.check order.field overflow.column \
+    pipeline positions.index positions.table reject.retry.time retry.after.max rounding routing.field schema.rewrite \
+    schema.subject skip table.identifier.fields table.location table.properties tables.max topic.pattern truncates \
+    types.convert types.decode update write.mode";
 
 /// New values by name. None deletes a setting.
 pub type Changes = BTreeMap<Str, Option<Str>>;
@@ -271,7 +267,7 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
     let is_new = |name: &str, value: &str| match name {
         PENDING => value == DISMISS,
         TO | "table" | "schema" | "database" => value.contains("!{"),
-        _ => OF_WEIR_VERSION_3.contains(&name),
+        _ => OF_WEIR_VERSION_3.split(' ').any(|new| new == name),
     };
     let mut changed = values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
     changed

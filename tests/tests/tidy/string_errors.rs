@@ -31,7 +31,8 @@ fn count(code: &str) -> usize {
         end.is_some_and(|end| rest[..end].trim_end_matches(',').ends_with(",String"))
     };
     let results = code.match_indices("Result<").map(|(at, start)| &code[at + start.len()..]);
-    results.filter(has_string_error).count() + code.replace("{typeValue=String;", "").matches("=String;").count()
+    results.filter(has_string_error).count()
+        + code.replace("{typeValue=String;", "").matches("=String;").count()
 }
 
 #[test]

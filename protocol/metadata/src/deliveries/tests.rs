@@ -134,9 +134,16 @@ fn new_defaults_and_formats_need_level_3() {
     let old = change_at(2, &Values::new(), "alice", &["topic=t", "to=http://a"]).unwrap();
     let old = change(&old, "alice", &[PENDING, "jq=.a"]).unwrap();
     assert!(!old.contains_key(DEFAULTS));
-    for setting in
-        ["tasks=2", "skip=t:0:1", "pending=dismiss", "on.reject=stop", "table=!{field:a}", "defaults=0.3"]
-    {
+    for setting in [
+        "tasks=2",
+        "skip=t:0:1",
+        "pending=dismiss",
+        "on.reject=stop",
+        "column.types=a:json",
+        "rounding=true",
+        "table=!{field:a}",
+        "defaults=0.3",
+    ] {
         assert!(change_at(2, &old, "alice", &[setting]).unwrap_err().contains("weir.version=3"), "{setting}");
         assert!(change(&old, "alice", &[setting]).is_ok(), "{setting}");
     }
