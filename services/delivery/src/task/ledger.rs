@@ -41,7 +41,7 @@ impl Input {
             tasks: of.tasks,
             has_letters: false,
             is_matched: of.has_pattern(),
-            has_one_lane: of.has_pattern() && of.keyed_changes().is_some_and(|it| it.keeps_positions()),
+            has_one_lane: of.keyed_changes().is_some_and(|it| it.keeps_positions()),
         }
     }
 

@@ -181,12 +181,18 @@ async fn a_field_names_only_safe_tables_and_only_a_limited_number_also_after_a_r
 }
 
 #[tokio::test]
-async fn one_task_has_all_partitions_of_a_matched_topic_with_changes() {
+async fn one_task_has_all_partitions_of_a_topic_with_changes() {
+    check_one_task_has_all_partitions("", "t").await;
+    check_one_task_has_all_partitions("t", "").await;
+}
+
+async fn check_one_task_has_all_partitions(topic: &str, topic_pattern: &str) {
     let mut node = Node::start(2, &[]).await;
     let (lake, _) = lake_for(&mut node);
     let to = format!("iceberg+file://{}/t", lake.path().display());
     let settings = pattern(&[
-        ("topic.pattern", "t"),
+        ("topic", topic),
+        ("topic.pattern", topic_pattern),
         ("to", &to),
         ("prefix", ""),
         ("defaults", "0.3"),
