@@ -54,7 +54,7 @@ pub(super) fn translate_debezium(work: &mut Translation, flow: &mut Flow) {
     }
     if flow.has_cast {
         flow.differences
-            .push("Cast turns Debezium's times into milliseconds or RFC 3339, whatever their unit");
+            .push("Cast turns Debezium's times into milliseconds or RFC 3339, regardless of their unit");
     }
     let applies_truncates = work.flag("truncate.enabled");
     let expects_envelopes = !flow.changes_values();

@@ -83,7 +83,7 @@ async fn a_value_that_does_not_fit_is_rounded_widens_its_column_or_is_put_aside(
 
 #[tokio::test]
 #[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
-async fn a_row_on_which_a_view_fails_is_rejected_whatever_the_code() {
+async fn a_row_on_which_a_view_fails_is_rejected_for_any_error_code() {
     let server = Server::start();
     server.execute("CREATE TABLE entry (n UInt64) ENGINE = Null");
     server.execute("CREATE MATERIALIZED VIEW v ENGINE = Memory AS SELECT repeat('x', n) AS text FROM entry");
