@@ -163,13 +163,69 @@ class Mappings(ClusterTest):
         self.assert_has(event, eventSource="aws:kafka", eventSourceArn=arn)
         self.assertEqual([it["offset"] for it in event["records"][f"{topic}-0"]], [1])
 
+    def test_failures_for_a_queue_go_where_the_operator_says_and_metrics_get_a_note(self) -> None:
+        self.function.respond = lambda _: {"batchItemFailures": [{}]}
+        topic = self.cluster.create_topic()
+        self.cluster.weir("config", "set", "broker", "default", f"weir.aws.destinations+=mapped=kafka://{topic}")
+        uuid = self.create(MaximumRetryAttempts=0, FunctionResponseTypes=["ReportBatchItemFailures"],
+                           MetricsConfig={"Metrics": ["EventCount"]},
+                           DestinationConfig={"OnFailure": {"Destination": "arn:aws:sns:us-east-1:1:other"}})["UUID"]
+        self.assertRegex(self.cluster.weir("delivery", "describe", f"mapping-{uuid}").stdout,
+                         "(?s)MetricsConfig has no effect.*Failures become dead letters")
+        mapped = {"OnFailure": {"Destination": "arn:aws:sqs:us-east-1:1:mapped"}}
+        self.assert_has(self.client.update_event_source_mapping(UUID=uuid, DestinationConfig=mapped),
+                        DestinationConfig=mapped, MetricsConfig={"Metrics": ["EventCount"]})
+        self.stream.put(b"a")
+        (message,) = wait("the failure record", lambda: self.cluster.consume(topic))
+        self.assertEqual(json.loads(message.value())["requestContext"]["functionArn"], self.function_arn)
+
+    def test_a_mapping_whose_stream_was_deleted_is_disabled_until_it_is_enabled(self) -> None:
+        uuid = self.create(StartingPosition="LATEST")["UUID"]
+        self.stream.put(b"old")
+        wait("the commit", lambda: self.client.get_event_source_mapping(UUID=uuid)["LastProcessingResult"] == "OK")
+        self.client.update_event_source_mapping(UUID=uuid, Enabled=True)
+        self.kinesis.delete_stream(StreamName=self.stream.name)
+        self.assert_has(self.client.get_event_source_mapping(UUID=uuid), State="Disabled")
+        self.kinesis.create_stream(StreamName=self.stream.name, ShardCount=1)
+        self.stream.put(b"new")
+        wait("the state", lambda: self.client.get_event_source_mapping(UUID=uuid)["State"] == "Disabled")
+        self.client.update_event_source_mapping(UUID=uuid, Enabled=True)
+        self.assertEqual(self.received_until(b"new"), [b"old", b"new"])
+        self.assert_has(self.client.get_event_source_mapping(UUID=uuid), State="Enabled")
+
+    def test_a_schema_registry_config_becomes_the_setting_decode(self) -> None:
+        def create(uri: str) -> str:
+            registry = {"SchemaRegistryURI": uri, "EventRecordFormat": "SOURCE",
+                        "SchemaValidationConfigs": [{"Attribute": "VALUE"}]}
+            return self.create(EventSourceArn=self.cluster.describe()["ClusterArn"], Topics=[self.stream.name],
+                               AmazonManagedKafkaEventSourceConfig={"SchemaRegistryConfig": registry})["UUID"]
+
+        self.assert_error("InvalidParameterValueException", create, naming="Glue", uri="arn:aws:glue:r:1:registry/a")
+        self.cluster.weir("config", "set", "broker", "default", "weir.aws.destinations+=https://old.test=built-in")
+        settings = self.cluster.rows("delivery", "describe", f"mapping-{create('https://old.test')}")["settings"]
+        self.assertEqual([settings.get(it) for it in ("decode", "decode.format", "schema.registry.url")],
+                         ["value", "source", None])
+
+    def test_a_mapping_reads_several_topics_and_waits_for_a_missing_one(self) -> None:
+        topics = [self.cluster.create_topic(), "created.later"]
+        source = {"EventSourceArn": self.cluster.describe()["ClusterArn"]}
+        uuid = self.create(**source, Topics=topics)["UUID"]
+        self.assert_error("ResourceConflictException", self.create, **source, Topics=topics[1:])
+        self.cluster.weir("topic", "create", topics[1])
+        self.assert_has(self.client.update_event_source_mapping(UUID=uuid, BatchSize=2, Enabled=True), Topics=topics)
+        for topic in topics:
+            self.cluster.produce(topic, [("k", "a")])
+        wait("both calls", lambda: len(self.function.bodies) == 2)
+        self.assertCountEqual([name for it in self.function.bodies for name in it["records"]],
+                              [f"{topic}-0" for topic in topics])
+
     def test_unsupported_and_invalid_options_are_rejected(self):
         queue = "arn:aws:sqs:us-east-1:000000000000:queue"
         for options in [
             {"TumblingWindowInSeconds": 60},
             {"EventSourceArn": queue},
             {"EventSourceArn": self.stream.arn + "-missing"},
-            {"DestinationConfig": {"OnFailure": {"Destination": queue}}},
+            {"DestinationConfig": {"OnFailure": {"Destination": self.stream.arn}}},
             {"BatchSize": 10001},
             {"StartingPosition": "AT_TIMESTAMP"},
             {"FilterCriteria": {"Filters": [{"Pattern": "{"}]}},

@@ -95,6 +95,8 @@ pub struct Listener {
     server: Arc<Server>,
     /// Further connections from an address are closed.
     pub connections_per_address_max: usize,
+    /// HTTP/1 responses have `Content-Type` instead of `content-type`, for clients that compare names exactly.
+    pub capitalizes_headers: bool,
 }
 
 /// What the connections of a listener share.
@@ -114,6 +116,7 @@ impl Listener {
             socket,
             server: Arc::new(server),
             connections_per_address_max: slots::CONNECTIONS_PER_ADDRESS_MAX,
+            capitalizes_headers: false,
         })
     }
 
@@ -157,9 +160,10 @@ impl Listener {
             stream.set_stall_timeout(STALL_TIMEOUT);
             let server = Arc::clone(&self.server);
             let stopped = stopped.clone();
+            let capitalizes_headers = self.capitalizes_headers;
             host.spawn_isolated("http connection", async move {
                 let _slot = slot;
-                server.serve_connection(stream, stopped).await;
+                server.serve_connection(stream, capitalizes_headers, stopped).await;
             });
         }
     }
@@ -171,11 +175,17 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 }
 
 impl Server {
-    async fn serve_connection(self: Arc<Self>, stream: Stream, mut stopped: watch::Receiver<()>) {
+    async fn serve_connection(
+        self: Arc<Self>,
+        stream: Stream,
+        capitalizes_headers: bool,
+        mut stopped: watch::Receiver<()>,
+    ) {
         let abort = stream.abort_handle();
         let Some((io, peer)) = self.establish(stream).await else { return };
         let mut builder = auto::Builder::new(Runtime::new(&self.host));
         builder.http1().timer(Runtime::new(&self.host)).header_read_timeout(HEADER_TIMEOUT);
+        builder.http1().title_case_headers(capitalizes_headers);
         if self.options.has_http2 {
             http2::set_limits(&mut builder, &self.host);
         } else {
@@ -196,11 +206,11 @@ impl Server {
         let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
         // Cancellation is safe: the connection keeps its state. Its errors concern only its client.
         tokio::select! {
-                    biased;
-                    _ = connection.as_mut() => return,
-                    () = silence => return,
-        _ = stopped.changed() => {}
-                }
+            biased;
+            _ = connection.as_mut() => return,
+            () = silence => return,
+            _ = stopped.changed() => {}
+        }
         connection.as_mut().graceful_shutdown();
         let _ = connection.await;
     }

@@ -185,7 +185,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// Releases the records that are not acknowledged, without counting their delivery.
+    /// Releases the records that are not acknowledged. Their delivery counts towards the group's limit.
     pub async fn release_all(&mut self) {
         for session in std::mem::take(&mut self.sessions) {
             session.close(&self.member).await;

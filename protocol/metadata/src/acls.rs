@@ -25,6 +25,7 @@ use crate::Record;
 mod describe;
 mod hosts;
 mod messages;
+pub mod services;
 
 pub use describe::{ANY, AclFilter, MATCH, describe_acls};
 pub use hosts::HostPattern;

@@ -1,25 +1,31 @@
 //! Lambda's event source mappings. A mapping is the delivery `mapping-UUID` to a function.
 
+mod options;
+mod restart;
+mod source;
+
 use admin::deliveries::operations::FROM;
 use admin::deliveries::{Description, State};
 use metadata::Image;
-use metadata::deliveries::{PAUSED, PENDING, RESET, TO, TOPIC};
+use metadata::deliveries::{PAUSED, PENDING, RESET, TO, TOPIC, TOPIC_PATTERN};
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
-use crate::deliveries::{Managed, Settings, bucket_url, function_name, function_url, merge, states};
+use self::source::{KINESIS, Source};
+use crate::deliveries::{Managed, Settings, function_name, function_url, merge, states};
 use crate::error::{Kind, Result};
 use crate::input::{Input, seconds};
-use crate::kinesis;
-use crate::request::{Api, Request, resource_in};
+use crate::request::{Api, Request};
 use crate::tags::{self, TagChange};
 
 const PREFIX: &str = "mapping-";
+const FUNCTION_ARN: &str = "function.arn";
 const ARN_PREFIX: &str = "event-source-mapping:";
 /// A mapping reaches the cluster as its owner, so SourceAccessConfigurations has no effect.
 const CHANGEABLE: &str = "FunctionName Enabled BatchSize FilterCriteria MaximumBatchingWindowInSeconds ParallelizationFactor \
     DestinationConfig MaximumRecordAgeInSeconds BisectBatchOnFunctionError MaximumRetryAttempts FunctionResponseTypes \
-    SourceAccessConfigurations AmazonManagedKafkaEventSourceConfig SelfManagedKafkaEventSourceConfig";
+    SourceAccessConfigurations AmazonManagedKafkaEventSourceConfig SelfManagedKafkaEventSourceConfig \
+    MetricsConfig LoggingConfig ProvisionedPollerConfig ScalingConfig KMSKeyArn";
 const FIXED: &str =
     "EventSourceArn SelfManagedEventSource Topics StartingPosition StartingPositionTimestamp Tags";
 const KAFKA_CONFIGS: [&str; 2] = ["AmazonManagedKafkaEventSourceConfig", "SelfManagedKafkaEventSourceConfig"];
@@ -38,6 +44,9 @@ pub(crate) async fn serve(request: &Request) -> Result<(u16, Value)> {
         }
         ("PUT", ["event-source-mappings", uuid]) => {
             Box::pin(update(request, &find(uuid)?)).await?;
+            if request.get("Enabled").flag_or(false)? {
+                Box::pin(restart::if_needed(request, &find(uuid)?.delivery)).await?;
+            }
             (202, describe(request, &find(uuid)?, &states(request).await))
         }
         ("DELETE", ["event-source-mappings", uuid]) => {
@@ -68,30 +77,44 @@ fn describe(request: &Request, mapping: &Managed, states: &[Description]) -> Val
     let state = if delivery.is_paused() { ["Disabled", "Disabling"] } else { ["Enabled", "Updating"] }
         [usize::from(is_changing)];
     // Terraform takes an empty one for a difference.
-    for name in ["FilterCriteria", "DestinationConfig"] {
+    for name in
+        ["FilterCriteria", "DestinationConfig", "MetricsConfig", "ProvisionedPollerConfig", "ScalingConfig"]
+    {
         if !Input::of(&json[name]).is_on() {
             json[name].take();
         }
     }
     let result = found.map(|it| match &it.error {
         Some(error) => format!("PROBLEM: {error}"),
+        None if delivery.value(TOPIC).is_empty() && it.topics.is_empty() && it.state == State::Running => {
+            "PROBLEM: no topic of the mapping exists yet".to_owned()
+        }
         None => if it.counts.records > 0 { "OK" } else { "No records processed" }.to_owned(),
     });
     let function = json["FunctionName"].take();
     let own = json!({
         "UUID": uuid,
         "EventSourceMappingArn": request.arn(Api::Lambda, &format!("{ARN_PREFIX}{uuid}")),
-        "FunctionArn": match function.as_str().unwrap_or_default() {
-            arn if arn.starts_with("arn:") => arn.to_owned(),
-            name => request.arn(Api::Lambda, &format!("function:{}", function_name(name))),
-        },
+        "FunctionArn": function_arn(request, &function),
         "State": if delivery.value(PENDING) == RESET { "Creating" } else { state },
         "StateTransitionReason": "User action",
         "LastModified": seconds(delivery.version() as i64),
         "LastProcessingResult": result,
     });
     merge(&mut json, &own, 1);
+    if let Some(problem) = restart::problem(&request.image(), delivery, found) {
+        json["State"] = "Disabled".into();
+        json["StateTransitionReason"] = "Lambda action".into();
+        json["LastProcessingResult"] = format!("PROBLEM: {problem}").into();
+    }
     json
+}
+
+fn function_arn(request: &Request, function: &Value) -> String {
+    match function.as_str().unwrap_or_default() {
+        arn if arn.starts_with("arn:") => arn.to_owned(),
+        name => request.arn(Api::Lambda, &format!("function:{}", function_name(name))),
+    }
 }
 
 fn function_of(arguments: &Value) -> &str {
@@ -112,23 +135,16 @@ fn list(request: &Request, states: &[Description]) -> Result<Value> {
     )
 }
 
-/// Returns the form of the events, and the topic.
-fn read_source(mapping: Input<'_>) -> Result<(&'static str, &str)> {
-    let (arn, topic) =
-        (mapping.get("EventSourceArn"), || mapping.get("Topics").items(1..=1)?[0].identifier(249));
-    match (arn.optional_text(0..=1024)?, mapping.get("SelfManagedEventSource").is_on()) {
-        ("", true) => Ok(("SelfManagedKafka", topic()?)),
-        (text, false) if resource_in(text, "kafka").is_some() => Ok(("aws:kafka", topic()?)),
-        (text, false) if resource_in(text, "kinesis").is_some() && !mapping.get("Topics").is_on() => Ok(("aws:kinesis", kinesis::read_arn(arn)?.0)),
-        _ => Kind::Invalid.fail("EventSourceArn must be a Kinesis stream, or an MSK cluster with Topics; SelfManagedEventSource is the alternative"),
+/// `has_pattern` cannot change after the creation.
+fn translate(request: &Request, arguments: &Value, has_pattern: bool) -> Result<Settings> {
+    let mapping = Input::of(arguments);
+    let mut settings = Settings::default();
+    let function = function_name(mapping.get("FunctionName").text(1..=256)?);
+    let source = Source::read(mapping)?;
+    match has_pattern {
+        true => settings.set(TOPIC_PATTERN, &source.pattern()),
+        false => settings.set(TOPIC, source.topics[0]),
     }
-}
-
-fn translate(request: &Request, arguments: &Value) -> Result<Settings> {
-    let (mapping, mut settings) = (Input::of(arguments), Settings::default());
-    let (function, (source, topic)) =
-        (function_name(mapping.get("FunctionName").text(1..=256)?), read_source(mapping)?);
-    settings.set(TOPIC, topic);
     settings.set(TO, &function_url(request, function)?);
     settings.set(
         "credentials",
@@ -136,7 +152,7 @@ fn translate(request: &Request, arguments: &Value) -> Result<Settings> {
             .look_up("weir.aws.roles", function.split(':').next().unwrap_or_default())?
             .unwrap_or_default(),
     );
-    settings.set("event.source", source);
+    settings.set("event.source", source.events);
     settings.set("source.arn", mapping.get("EventSourceArn").optional_text(0..=1024)?);
     for (field, setting, range) in [
         ("BatchSize", "batch.size", 1..=10_000),
@@ -164,32 +180,17 @@ fn translate(request: &Request, arguments: &Value) -> Result<Settings> {
         settings.set(PAUSED, &!enabled.flag_or(true)?);
     }
     for config in KAFKA_CONFIGS.map(|name| mapping.get(name)) {
-        config.reject_others("ConsumerGroupId ConsumptionMode")?;
+        config.reject_others("ConsumerGroupId ConsumptionMode SchemaRegistryConfig")?;
+        options::add_registry(request, config.get("SchemaRegistryConfig"), &mut settings)?;
         config.get("ConsumptionMode").supported(&["Stream"])?;
     }
-    add_failure_destination(request, mapping.get("DestinationConfig"), &mut settings).map(|()| settings)
-}
-
-fn add_failure_destination(request: &Request, config: Input<'_>, settings: &mut Settings) -> Result<()> {
-    config.reject_others("OnFailure")?;
-    let destination = config.get("OnFailure").get("Destination");
-    let url = match destination.optional_text(0..=350)? {
-        text if text.is_empty() || text.starts_with("kafka://") => text.to_owned(),
-        text if resource_in(text, "s3").is_some() => bucket_url(request, destination)?,
-        _ => {
-            return Kind::Invalid.fail(
-                "The Destination of OnFailure must be kafka://TOPIC or a bucket; Weir has no SQS or SNS",
-            );
-        }
-    };
-    settings
-        .set("on.failure.aws.region", if url.starts_with("s3://") { request.region.as_str() } else { "" });
-    settings.set("on.failure", &url);
-    Ok(())
+    options::add_notes(mapping, &mut settings);
+    options::add_failure_destination(request, mapping.get("DestinationConfig"), &mut settings)
+        .map(|()| settings)
 }
 
 /// The committed offsets of a group take precedence.
-async fn start_of(request: &Request, topic: &str) -> Result<String> {
+async fn start_of(request: &Request, topics: &[&str]) -> Result<String> {
     let position = request
         .get("StartingPosition")
         .given()
@@ -204,16 +205,20 @@ async fn start_of(request: &Request, topic: &str) -> Result<String> {
     };
     let group = group.text(1..=200)?;
     let offsets = request.client()?.cluster.committed_offsets(&group.into()).await?;
-    Ok(if offsets.keys().any(|(own, _)| *own == *topic) { format!("group:{group}") } else { start })
+    Ok(if offsets.keys().any(|(own, _)| topics.contains(&own.as_str())) {
+        format!("group:{group}")
+    } else {
+        start
+    })
 }
 
 /// Returns the UUID.
 async fn create(request: &Request) -> Result<String> {
     let (given, tags) = (Input::of(&request.arguments.json), TagChange::adding(request.get("Tags"))?);
     given.reject_others(&format!("{CHANGEABLE} {FIXED}"))?;
-    let (source, topic) = read_source(given)?;
+    let source = Source::read(given)?;
     let mut arguments = json!({"BatchSize": 100, "FunctionResponseTypes": []});
-    if source == "aws:kinesis" {
+    if source.events == KINESIS {
         let defaults = json!({
             "MaximumBatchingWindowInSeconds": 0, "ParallelizationFactor": 1, "MaximumRecordAgeInSeconds": -1,
             "MaximumRetryAttempts": -1, "BisectBatchOnFunctionError": false, "TumblingWindowInSeconds": 0,
@@ -222,12 +227,15 @@ async fn create(request: &Request) -> Result<String> {
     }
     merge(&mut arguments, given.json, 1);
     arguments["Tags"].take();
-    let mut settings = translate(request, &arguments)?;
+    let mut settings = translate(request, &arguments, source.needs_pattern(request)?)?;
+    if request.image().features.has_weir_formats_3() {
+        settings.set(FUNCTION_ARN, &function_arn(request, &arguments["FunctionName"]));
+    }
     check_unique(request, "", &arguments)?;
     let uuid = request.user.store.new_uuid();
     let name = format!("{PREFIX}{uuid}");
     request.user.check(Operation::AlterConfigs, Resource::group(&metadata::deliveries::group_of(&name)))?;
-    settings.set(FROM, &start_of(request, topic).await?);
+    settings.set(FROM, &start_of(request, &source.topics).await?);
     Managed::create(request, (Api::Lambda, &name), settings, &arguments, tags.fields(tags::OWN))
         .await
         .map(|()| uuid)
@@ -244,16 +252,27 @@ async fn update(request: &Request, mapping: &Managed) -> Result<()> {
     if group(given.json).is_some_and(|new| Some(new) != group(&arguments)) {
         return Kind::Invalid.fail("ConsumerGroupId cannot be changed");
     }
+    let groups = KAFKA_CONFIGS.map(|name| (name, arguments[name].get("ConsumerGroupId").cloned()));
     merge(&mut arguments, given.json, 1);
+    for (name, group) in groups {
+        if let Some((config, group)) = arguments.get_mut(name).and_then(Value::as_object_mut).zip(group) {
+            config.insert("ConsumerGroupId".to_owned(), group);
+        }
+    }
     check_unique(request, &mapping.delivery.name, &arguments)?;
-    mapping.update(request, translate(request, &arguments)?, &arguments).await
+    let mut settings = translate(request, &arguments, mapping.delivery.value(TOPIC).is_empty())?;
+    // A new setting would make the user the owner, also if the update only disables the mapping.
+    if !mapping.delivery.value(FUNCTION_ARN).is_empty() {
+        settings.set(FUNCTION_ARN, &function_arn(request, &arguments["FunctionName"]));
+    }
+    mapping.update(request, settings, &arguments).await
 }
 
 /// No delivery other than `own` may have this source and function.
 fn check_unique(request: &Request, own: &str, arguments: &Value) -> Result<()> {
-    let (_, topic) = read_source(Input::of(arguments))?;
+    let topics = Source::read(Input::of(arguments))?.topics;
     let is_same = |it: &Managed| {
-        it.delivery.value(TOPIC) == topic
+        it.delivery.selection().is_ok_and(|other| topics.iter().any(|topic| other.matches(topic)))
             && function_of(&it.arguments()) == function_of(arguments)
             && it.delivery.name != *own
     };

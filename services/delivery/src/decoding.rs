@@ -4,7 +4,7 @@
 //! `Decoding` loads the schemas of a batch before the batch is written, so that `RecordDecoder` needs no I/O.
 
 mod connect;
-mod framing;
+pub(crate) mod framing;
 mod markers;
 mod memo;
 mod metadata_columns;

@@ -7,12 +7,16 @@
 //! **Invariant:** a record is finished only after the handler has accepted it, a filter has excluded it, or its failure
 //! is stored.
 
+mod decoder;
+mod environment;
 pub(crate) mod event;
+mod extensions;
 mod failures;
 mod filter;
 mod kinesis;
 mod mapping;
 pub(crate) mod pass;
+mod private_tmp;
 mod process;
 mod processes;
 mod remote;
@@ -21,17 +25,24 @@ mod runtime_api;
 pub mod transform;
 pub(crate) mod writer;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use admin::Client;
+use admin::deliveries::Outcome;
+pub use admin::functions::is_url;
+use admin::functions::stored::Activity;
 use bytes::Bytes;
 use client::consumer::Connections;
 use futures_util::future::BoxFuture;
+use host::Mutex;
 use rows::RowError;
 use tokio::sync::Semaphore;
 
+use self::decoder::{Decoder, Selected, Views};
+pub use self::environment::Environment;
 use self::event::{Envelope, PAYLOAD_BYTES_MAX};
-use self::failures::FailureStore;
+use self::failures::{Condition, FailureStore};
 pub use self::filter::FilterError;
 use self::kinesis::Stream;
 use self::mapping::EventSource;
@@ -41,6 +52,7 @@ use self::remote::Remote;
 use self::reply::{Reply, ReplyError};
 use self::writer::Writer;
 use crate::batch::{Batch, Record};
+use crate::decoding::SchemaSource;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination, Failure, Rejection};
 use crate::options::{Options, SettingError, Table};
@@ -51,6 +63,10 @@ pub(crate) const TABLES: &[Table] =
 
 /// Each call may hold a response in the memory of a broker.
 const CALLS_OF_TASK_MAX: usize = 32;
+/// Each topic has a consumer of its own.
+pub const TOPICS_MAX: usize = 32;
+/// Every commit stores the last error.
+const LAST_ERROR_BYTES_MAX: usize = 250;
 
 /// Runs the user's code.
 pub trait Handler: Send + Sync {
@@ -59,6 +75,11 @@ pub trait Handler: Send + Sync {
 
     /// Returns what the code has returned. The future may be dropped at any time.
     fn call<'a>(&'a self, request_id: &'a str, event: Bytes) -> BoxFuture<'a, Result<Bytes, CallError>>;
+
+    /// Lets the code clean up after its last call.
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// Makes a text that quotes a response fit for a message: one short line without credentials.
     fn excerpt(&self, text: &str) -> String {
@@ -81,29 +102,35 @@ pub struct Output {
     pub other_cluster: Option<Connections>,
 }
 
-/// A handler with the settings for calling it.
+/// A handler with the settings for calling it with the records of one topic.
 pub struct Function {
-    client: Client,
+    pub(crate) client: Client,
     definition: Definition,
-    pub(crate) mapping: Mapping,
-    handler: Box<dyn Handler>,
+    pub(crate) mapping: Arc<Mapping>,
+    handler: Arc<dyn Handler>,
     /// One permit for each concurrent call.
-    calls: Semaphore,
+    calls: Arc<Semaphore>,
     /// One permit less for batches that have failed, so that those which hang leave a process to the others.
-    repeated_calls: Semaphore,
-    failures: FailureStore,
+    repeated_calls: Arc<Semaphore>,
+    failures: Arc<FailureStore>,
+    decoder: Decoder,
+    has_unfiltered_records: AtomicBool,
+    /// The calls since `take_activity`.
+    activity: Mutex<Activity>,
     /// Set for `aws:kinesis`.
     stream: Option<Stream>,
     /// The consumer group that has the offsets, unless the cluster runs the function.
     group: OnceLock<String>,
-    pub(crate) output: Option<Writer>,
+    pub(crate) output: Option<Arc<Writer>>,
     /// Whether the runner writes the output, together with the offsets.
     pub(crate) is_transactional: bool,
 }
 
-/// Whether the URL of a delivery names a function.
-pub fn is_url(url: &str) -> bool {
-    url.starts_with("lambda+") || url.starts_with("function+")
+fn stream_of(topic: &str, mapping: &Mapping) -> Option<Stream> {
+    (mapping.source == EventSource::Kinesis).then(|| {
+        let default = || event::arn("kinesis", &format!("stream/{topic}"));
+        Stream::new(topic, Some(mapping.source_arn_or(default)))
+    })
 }
 
 /// Opens a mapping that the cluster stores. It does no I/O.
@@ -111,6 +138,7 @@ pub fn open(
     definition: &Definition,
     context: &Context,
     owner: &Client,
+    schemas: &Arc<dyn SchemaSource>,
 ) -> Result<Box<dyn Destination>, SettingError> {
     let mut options = definition.options.clone();
     let remote = Remote::open(&definition.to, &mut options, context)?;
@@ -121,7 +149,9 @@ pub fn open(
             format!("must be at most {CALLS_OF_TASK_MAX} in the cluster; raise tasks instead"),
         ));
     }
-    Ok(Function::new(owner, definition, mapping, Box::new(remote), options, context)?.into_destination())
+    let mut function = Function::new(owner, definition, mapping, Box::new(remote), options, context)?;
+    function.set_schemas(Arc::clone(schemas));
+    Ok(function.into_destination())
 }
 
 impl Function {
@@ -136,17 +166,19 @@ impl Function {
     ) -> Result<Function, SettingError> {
         let failures = FailureStore::open(client, definition, &mut options, context)?;
         options.finish()?;
-        let stream = (mapping.source == EventSource::Kinesis)
-            .then(|| Stream::new(&definition.topic, mapping.source_arn.clone()));
+        let stream = stream_of(&definition.topic, &mapping);
         mapping.retries = mapping.retries.or(failures.default_retries().filter(|_| stream.is_none()));
         Ok(Function {
             client: client.clone(),
             definition: definition.clone(),
-            calls: Semaphore::new(mapping.concurrency),
-            repeated_calls: Semaphore::new((mapping.concurrency - 1).max(1)),
-            mapping,
-            handler,
-            failures,
+            calls: Arc::new(Semaphore::new(mapping.concurrency)),
+            repeated_calls: Arc::new(Semaphore::new((mapping.concurrency - 1).max(1))),
+            mapping: Arc::new(mapping),
+            handler: handler.into(),
+            failures: Arc::new(failures),
+            decoder: Decoder::new(None),
+            has_unfiltered_records: AtomicBool::new(false),
+            activity: Mutex::default(),
             stream,
             group: OnceLock::new(),
             output: None,
@@ -154,29 +186,96 @@ impl Function {
         })
     }
 
+    /// All topics share the handler and the limit of concurrent calls.
+    pub fn for_topic(&self, topic: &str) -> Function {
+        let mut definition = self.definition.clone();
+        definition.topic = topic.to_owned();
+        Function {
+            client: self.client.clone(),
+            definition,
+            mapping: Arc::clone(&self.mapping),
+            handler: Arc::clone(&self.handler),
+            calls: Arc::clone(&self.calls),
+            repeated_calls: Arc::clone(&self.repeated_calls),
+            failures: Arc::clone(&self.failures),
+            decoder: Decoder::new(self.decoder.source.clone()),
+            has_unfiltered_records: AtomicBool::new(false),
+            activity: Mutex::default(),
+            stream: stream_of(topic, &self.mapping),
+            group: OnceLock::new(),
+            output: self.output.clone(),
+            is_transactional: self.is_transactional,
+        }
+    }
+
+    /// Events name the brokers that this client knows, so it must be the one that reads the topic.
+    pub fn with_client(self, client: &Client) -> Function {
+        Function { client: client.clone(), ..self }
+    }
+
+    pub fn set_schemas(&mut self, source: Arc<dyn SchemaSource>) {
+        self.decoder = Decoder::new(Some(source));
+    }
+
+    /// Checks the output topic and the destination of failures.
+    pub async fn test_destinations(&self) -> Result<(), Failure> {
+        if let Some(output) = &self.output {
+            output.partitions().await?;
+        }
+        self.failures.test(&self.client.host).await
+    }
+
+    pub fn handler(&self) -> &dyn Handler {
+        &*self.handler
+    }
+
+    pub(crate) fn take_activity(&self) -> Activity {
+        std::mem::take(&mut *self.activity.lock())
+    }
+
+    fn count_call(&self, error: Option<&str>) {
+        let mut activity = self.activity.lock();
+        activity.calls += 1;
+        if let Some(error) = error {
+            let text =
+                error[..error.floor_char_boundary(LAST_ERROR_BYTES_MAX)].replace(char::is_control, " ");
+            activity.failed_calls += 1;
+            activity.last_error = Some((self.client.host.clock().wall_ms(), text));
+        }
+    }
+
     pub fn set_output(&mut self, Output { topic, other_cluster }: Output) {
         self.is_transactional = other_cluster.is_none();
-        self.output = Some(Writer::new(other_cluster.unwrap_or_else(|| connections(&self.client)), &topic));
+        self.output =
+            Some(Arc::new(Writer::new(other_cluster.unwrap_or_else(|| connections(&self.client)), &topic)));
     }
 
     pub fn into_destination(self) -> Box<dyn Destination> {
         Box::new(Arc::new(self))
     }
 
+    /// With `decode`, the pass applies the filter instead, because that needs the registry.
     pub(crate) fn is_wanted(&self, record: &Record) -> bool {
-        self.mapping.filter.passes(&self.definition.topic, record)
+        if !self.has_unfiltered_records.load(Ordering::Relaxed)
+            && let Some(warning) = self.filter_warning(record)
+        {
+            self.has_unfiltered_records.store(true, Ordering::Relaxed);
+            tracing::warn!(function = self.definition.name, topic = self.definition.topic, "{warning}");
+        }
+        self.mapping.decodes() || self.mapping.filter.passes(&self.definition.topic, record)
     }
 
     pub(crate) fn envelope(&self) -> Envelope<'_> {
         Envelope::new(&self.definition.topic, &self.mapping, &self.client.cluster.view())
     }
 
-    pub(crate) fn join(&self, group: &Group<'_>) -> Result<(), TaskError> {
+    /// Fails if the events cannot be used in such a group.
+    pub fn join(&self, group: &Group<'_>) -> Result<(), TaskError> {
         match group {
             Group::Consumer(name) if self.output.is_none() => drop(self.group.set((*name).to_owned())),
             _ if self.stream.is_some() => {
                 return Err(TaskError::Stopped(
-                    "aws:kinesis events cannot have --output or --share".to_owned(),
+                    "aws:kinesis events cannot have --output-topic or --share".to_owned(),
                 ));
             }
             _ => {}
@@ -185,13 +284,36 @@ impl Function {
     }
 
     /// For a record that is not part of a pass.
-    pub(crate) async fn load_shards(&self, record: &Record) -> Result<(), TaskError> {
-        let Some(stream) = &self.stream else { return Ok(()) };
-        stream.refresh(&self.client.cluster, record).await.map(drop)
+    async fn select_alone(&self, record: &Record) -> Result<Selected, TaskError> {
+        if !self.is_wanted(record) {
+            return Ok(Selected::Filtered);
+        }
+        if let Some(stream) = &self.stream {
+            stream.refresh(&self.client.cluster, record).await?;
+        }
+        Ok(match (self.select(record).await?, self.check_size(record)) {
+            (Selected::Wanted(_), Err(RowError(reason))) => {
+                Selected::Unfit(Condition::MaximumPayloadSizeExceeded, reason)
+            }
+            (selected, _) => selected,
+        })
     }
 
-    pub(crate) fn event(&self, records: &[Record]) -> String {
-        self.stream.as_ref().map_or_else(|| self.envelope().encode(records), |stream| stream.event(records))
+    /// The event that has only this record.
+    pub(crate) async fn preview(&self, record: &Record) -> Result<Outcome, TaskError> {
+        Ok(match self.select_alone(record).await? {
+            Selected::Wanted(view) => {
+                Outcome::Row(self.event(std::slice::from_ref(record), &[(record.offset, view)].into()))
+            }
+            Selected::Filtered => Outcome::Filtered,
+            Selected::Unfit(_, reason) => Outcome::DeadLetter(reason),
+        })
+    }
+
+    fn event(&self, records: &[Record], views: &Views) -> String {
+        self.stream
+            .as_ref()
+            .map_or_else(|| self.envelope().encode(records, views), |stream| stream.event(records))
     }
 
     fn read_reply(
@@ -213,12 +335,12 @@ impl Function {
     }
 
     /// One call with records of one partition. An error does not count as an attempt.
-    async fn attempt(&self, request_id: &str, records: &[Record]) -> Result<Reply, TaskError> {
+    async fn attempt(&self, request_id: &str, records: &[Record], views: &Views) -> Result<Reply, TaskError> {
         let partitions = match &self.output {
             Some(output) => Some(output.partitions().await?),
             None => None,
         };
-        let reason = match self.handler.call(request_id, self.event(records).into()).await {
+        let reason = match self.handler.call(request_id, self.event(records, views).into()).await {
             Ok(body) => match self.read_reply(&body, records, partitions) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error.to_string(),
@@ -230,12 +352,12 @@ impl Function {
     }
 
     /// The reason why no event can have this record.
-    pub(crate) fn check_size(&self, record: &Record) -> Result<(), RowError> {
+    fn check_size(&self, record: &Record) -> Result<(), RowError> {
         // The bound is at most six times too high. A record far above the limit must not be encoded.
         let bound = self.mapping.event_bytes_max(record);
         match bound <= event::RECORDS_BYTES_MAX
             || bound / 6 <= PAYLOAD_BYTES_MAX
-                && self.event(std::slice::from_ref(record)).len() <= PAYLOAD_BYTES_MAX
+                && self.event(std::slice::from_ref(record), &Views::new()).len() <= PAYLOAD_BYTES_MAX
         {
             true => Ok(()),
             false => Err(RowError(format!(
@@ -248,12 +370,13 @@ impl Function {
     async fn resend(&self, batch: &Batch) -> Result<Vec<Rejection>, TaskError> {
         let mut rejections = Vec::new();
         for (index, record) in batch.records.iter().enumerate() {
-            let reason = match self.check_size(record) {
-                _ if !self.is_wanted(record) => None,
-                Err(RowError(reason)) => Some(reason),
-                Ok(()) => {
-                    self.load_shards(record).await?;
-                    let reply = self.attempt(&self.new_request_id(), std::slice::from_ref(record)).await?;
+            let reason = match self.select_alone(record).await? {
+                Selected::Filtered => None,
+                Selected::Unfit(_, reason) => Some(reason),
+                Selected::Wanted(view) => {
+                    let views = Views::from([(record.offset, view)]);
+                    let reply =
+                        self.attempt(&self.new_request_id(), std::slice::from_ref(record), &views).await?;
                     (!reply.failed.is_empty()).then_some(reply.reason)
                 }
             };
@@ -266,10 +389,7 @@ impl Function {
 impl Destination for Arc<Function> {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            if let Some(output) = &self.output {
-                output.partitions().await?;
-            }
-            self.failures.test(&self.client.host).await?;
+            self.test_destinations().await?;
             self.handler.test().await
         })
     }

@@ -1,6 +1,5 @@
 //! What a node or a command does with a delivery: run a task, reset it, send dead letters again, and try it out.
 
-mod aggregates;
 mod alignment;
 mod arrangement;
 mod feed;
@@ -25,7 +24,7 @@ mod waiting_letters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::deliveries::{Gap, State, StoppedRecord, TopicDescription};
+use admin::deliveries::{Gap, LastWrite, State, StoppedRecord, TopicDescription};
 use admin::{AdminError, Client};
 use client::consumer::Connections;
 use client::{ClientError, ErrorKind};
@@ -166,8 +165,16 @@ pub struct Status {
     /// Including filtered records and dead letters.
     pub records: u64,
     pub dead_letters: u64,
+    pub last_write: Option<LastWrite>,
+    /// For the `last_write` of the batch that is being written.
+    pub written_place: Option<String>,
     /// Batches that were written again with other settings or schemas. Their records may appear twice.
     pub changed_batches: u64,
+    /// Those of a function.
+    pub calls: u64,
+    pub failed_calls: u64,
+    /// With its time in milliseconds.
+    pub last_call_error: Option<(i64, String)>,
     /// The offsets in all gaps.
     pub lost_offsets: u64,
     /// The latest offsets that were deleted before their delivery.
@@ -181,6 +188,16 @@ pub struct Status {
 }
 
 impl Status {
+    /// Counts committed records, of which `dead_letters` were rejected.
+    pub(crate) fn count(&mut self, records: usize, dead_letters: usize, time_ms: i64) {
+        self.records += records as u64;
+        self.dead_letters += dead_letters as u64;
+        if records > dead_letters {
+            let records = (records - dead_letters) as u64;
+            self.last_write = Some(LastWrite { time_ms, records, place: self.written_place.clone() });
+        }
+    }
+
     pub fn state(&self) -> State {
         match (&self.error, self.step) {
             (Some(TaskError::Stopped(_)), _) => State::Stopped,

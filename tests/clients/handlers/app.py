@@ -8,6 +8,9 @@ import sys
 import time
 import urllib.request
 from pathlib import Path
+from typing import Any
+
+VARIABLES = "AWS_DEFAULT_REGION", "_HANDLER"
 
 
 def seen(text):
@@ -97,3 +100,26 @@ def firehose(event, _context):
         result = "Dropped" if n == 2 else "ProcessingFailed" if fails else "Ok"
         results.append({"recordId": record.recordId, "result": result, "data": data})
     return {"records": results}
+
+
+def environment(_event: dict, context: Any) -> None:
+    """Registers an extension, as AWS's libraries do to get SIGTERM."""
+    url = f"http://{os.environ['AWS_LAMBDA_RUNTIME_API']}/2020-01-01/extension/register"
+    with urllib.request.urlopen(url, b'{"events": []}') as response:
+        assert "Lambda-Extension-Identifier" in dict(response.getheaders())
+    seen(" ".join([context.invoked_function_arn, time.strftime("%z"), *(os.environ[name] for name in VARIABLES)]))
+
+
+def scratch(event: dict, context: Any) -> None:
+    """Keeps its record in a fixed file of /tmp while it obeys the order."""
+    path = Path("/tmp", Path(os.environ["STATE"]).name + ".scratch")
+    path.write_text(text(records(event)[0]))
+    obey("wait", context)
+    seen(path.read_text())
+    path.unlink()
+
+
+def decoded(event: dict, _context: Any) -> dict:
+    for it in records(event):
+        seen(f"{it['valueSchemaMetadata']['dataFormat']} {base64.b64decode(it['value'])!r}")
+    return event

@@ -5,6 +5,7 @@ mod groups;
 mod mappings;
 mod output;
 mod processes;
+mod schemas;
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -51,10 +52,14 @@ impl Rig {
 
     /// Runs the function `f` on `t`.
     fn run_with(&self, options: &str, handler: &str) -> Program {
+        self.spawn(self.command(options, handler))
+    }
+
+    fn command(&self, options: &str, handler: &str) -> Command {
         let from = if options.contains("--from") { "" } else { " --from earliest" };
         let mut command = self.cli.command(format!("function run f --topic t{from} {options}").trim());
         command.arg("--").arg(root().join("tests/runtimes.sh")).arg("handler").args(handler.split(' '));
-        self.spawn(command)
+        command
     }
 
     fn run(&self, options: &str) -> Program {

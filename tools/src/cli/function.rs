@@ -5,28 +5,42 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{AFTER_OWN_OPTIONS, CONNECTION_OPTIONS, Target};
-use crate::output::Format;
+use super::{RegistryOption, Target, values};
+
+#[derive(Debug, Args)]
+pub struct FunctionArgs {
+    #[command(flatten)]
+    pub target: Target,
+    #[command(subcommand)]
+    pub command: FunctionCommand,
+}
 
 #[derive(Debug, Subcommand)]
 pub enum FunctionCommand {
-    /// Start a Lambda handler and call it with the records of a topic, until a signal. To let the cluster call a URL
+    /// List the functions of `weir function run` and the mappings of the cluster, with their calls and errors
+    List,
+    /// Show the state, the calls and the last error of a function
+    Describe {
+        /// Name or group of the function
+        name: String,
+    },
+    /// Start a Lambda handler and call it with the records of topics, until a signal. To let the cluster call a URL
     /// instead, use `weir delivery create --to lambda+URL`
+    #[command(alias = "create")]
     Run(Box<FunctionRunArgs>),
 }
 
-/// It has connection options of its own, because `--output` names a topic here.
 #[derive(Debug, Args)]
 pub struct FunctionRunArgs {
     /// Name of the function: letters, digits, - and _
     pub name: String,
-    /// Topic to read
-    #[arg(long)]
-    pub topic: String,
+    /// Topic to read; may be repeated
+    #[arg(long = "topic", value_name = "TOPIC", required = true, value_delimiter = ',')]
+    pub topics: Vec<String>,
     /// Group whose members share the records. Default: the name of the function
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub group: Option<String>,
-    /// Where a group without offsets starts: earliest, latest, or a time (2026-11-24T10:00:00Z)
+    /// Where a group without offsets starts: earliest, latest, an age (1h), or a time (2026-11-24T10:00:00Z)
     #[arg(long, value_name = "POSITION", default_value = "latest")]
     pub from: String,
     /// Most records in a batch, up to 10000. Default: 100
@@ -38,6 +52,13 @@ pub struct FunctionRunArgs {
     /// A filter pattern or FilterCriteria as JSON, or @FILE; may be repeated
     #[arg(long = "filter", value_name = "JSON")]
     pub filters: Vec<String>,
+    /// Decode these parts of each record with the schema registry, for the filter and the handler
+    #[arg(long, value_name = "PART", value_parser = ["value", "key", "all"], num_args = 0..=1)]
+    #[arg(default_missing_value = "value")]
+    pub decode: Option<String>,
+    /// Pass the decoded parts as JSON, or as their bytes without the schema id. Default: json
+    #[arg(long, value_name = "FORMAT", value_parser = ["json", "source"], requires = "decode")]
+    pub decode_format: Option<String>,
     /// How long a call may take before its process is replaced, from 1s to 15m. Default: 60s
     #[arg(long, value_name = "DURATION")]
     pub call_timeout: Option<String>,
@@ -73,34 +94,43 @@ pub struct FunctionRunArgs {
     /// The eventSourceArn of events. Default: one with the id of the cluster
     #[arg(long, value_name = "ARN")]
     pub source_arn: Option<String>,
+    /// The ARN that the handler sees. It also sets the region. Default: one with the region of your AWS settings
+    #[arg(long, value_name = "ARN")]
+    pub function_arn: Option<String>,
+    /// A variable for the handler, such as TZ=Europe/Paris; may be repeated
+    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
+    pub variables: Vec<(String, String)>,
+    /// Let all processes use the /tmp of this machine. Default: each has its own
+    #[arg(long)]
+    pub shared_tmp: bool,
     /// Memory for the waiting records of all partitions
-    #[arg(long, value_name = "BYTES", default_value_t = 12 << 20, conflicts_with = "share")]
+    #[arg(long, value_name = "SIZE", default_value = "12MiB", value_parser = values::size, conflicts_with = "share")]
     pub batch_bytes: u64,
-    /// Client properties file of another cluster that has the topic of --output
-    #[arg(long, value_name = "FILE", requires = "output")]
+    /// Client properties file of another cluster that has the topic of --output-topic
+    #[arg(long, value_name = "FILE", requires = "output_topic")]
     pub output_config: Option<PathBuf>,
     /// Write the records that the handler returns to this topic. They appear exactly once, except with --share or
     /// --output-config
-    #[arg(long, value_name = "TOPIC", display_order = AFTER_OWN_OPTIONS)]
-    pub output: Option<String>,
-    /// Comma-separated bootstrap brokers. Default: bootstrap.servers of --command-config, or 127.0.0.1:9092
-    #[arg(short = 'b', long = "bootstrap-server", visible_alias = "bootstrap", env = "WEIR_BOOTSTRAP")]
-    #[arg(value_name = "HOST:PORT", help_heading = CONNECTION_OPTIONS)]
-    pub bootstrap: Option<String>,
-    /// Client properties file, as for Kafka's tools
-    #[arg(long, env = "WEIR_COMMAND_CONFIG", value_name = "FILE", help_heading = CONNECTION_OPTIONS)]
-    pub command_config: Option<PathBuf>,
-    /// Time-out of requests to the cluster in seconds. For the handler, see --call-timeout
-    #[arg(long, value_name = "SECONDS", help_heading = CONNECTION_OPTIONS)]
-    pub timeout: Option<u64>,
+    #[arg(long, value_name = "TOPIC")]
+    pub output_topic: Option<String>,
+    /// Check the options and the topics, without starting the handler or joining the group
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub registry: RegistryOption,
     /// The command that starts the handler's runtime, e.g. python -m awslambdaric app.handler
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }
 
 impl FunctionRunArgs {
-    pub fn target(&self) -> Target {
-        let (bootstrap, command_config) = (self.bootstrap.clone(), self.command_config.clone());
-        Target { bootstrap, command_config, format: Format::Table, timeout: self.timeout }
+    pub fn group_name(&self) -> &str {
+        self.group.as_deref().unwrap_or(&self.name)
     }
+}
+
+fn variable(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) =
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }

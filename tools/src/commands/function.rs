@@ -1,6 +1,8 @@
-//! `weir function run`: calls local handler processes with the records of a topic.
+//! `weir function run`: calls local handler processes with the records of topics.
 
-use std::collections::BTreeMap;
+mod settings;
+pub(crate) mod show;
+
 use std::sync::Arc;
 
 use admin::Client;
@@ -8,42 +10,45 @@ use admin::configs::{self, EntityKind};
 use admin::groups::share_offsets;
 use cloud::StoreSettings;
 use delivery::definition::Definition;
-use delivery::destination::{Context, Destination, StoreError};
-use delivery::function::{Function, Mapping, Output, Processes};
+use delivery::destination::{Context, StoreError};
+use delivery::function::{Environment, Function, Mapping, Output, Processes, TOPICS_MAX};
 use delivery::options::SettingError;
 use delivery::task::{Group, Task, connections};
+use futures_util::future::join_all;
 use host::real::until_stopped;
 use tokio::sync::watch;
 
+use self::settings::with_option;
 use super::consume::share::set_missing_starts;
-use super::delivery::settings::read_text;
 use super::delivery::worker::renew_security;
-use crate::cli::FunctionRunArgs;
-use crate::client_config;
+use super::schema::connection::Settings;
+use crate::cli::{FunctionRunArgs, Target};
+use crate::{client_config, output};
 
 const CONCURRENCY_DEFAULT: u64 = 4;
 
-/// Runs until a signal.
-pub(crate) async fn run(client: Client, args: FunctionRunArgs) -> Result<(), String> {
+/// Runs until a signal. Only a dry run has an output.
+pub(crate) async fn run(
+    client: Client,
+    target: Target,
+    registry: Settings,
+    mut args: FunctionRunArgs,
+) -> Result<Option<output::Output>, String> {
     crate::server::log_to_stderr();
-    let (stop, stops) = watch::channel(false);
-    let status = watch::Sender::default();
+    args.topics.sort();
+    args.topics.dedup();
+    args.from = admin::position::stored(&args.from, client.host.clock().wall_ms())?;
+    let definitions = definitions(&args)?;
+    let function = Box::pin(prepare(&client, &registry, &args, &definitions[0])).await?;
+    if args.dry_run {
+        return Ok(Some(show::preview(&args)));
+    }
+    client.host.spawn("function security", renew_security(client.clone(), target));
+    let stop = watch::Sender::new(false);
     let work = async {
-        let definition = Definition::parse(&args.name, &settings(&args)?).map_err(with_option)?;
-        // Only the first requests fail immediately if the cluster is down.
-        let (lasting, name) = (client.reconnecting(), args.group.as_deref().unwrap_or(&args.name));
-        let destination = Box::pin(prepare(&client, &lasting, &args, &definition)).await?;
-        client.host.spawn("function security", renew_security(lasting.clone(), args.target()));
-        tracing::info!(
-            function = args.name,
-            topic = args.topic,
-            group = name,
-            "the handler has started; joining the group"
-        );
-        let task =
-            Task { status: status.clone(), ..Task::new(connections(&lasting), definition, destination) };
-        let group = if args.share { Group::Share(name) } else { Group::Consumer(name) };
-        task.run_in_group(group, stops).await.map_err(|error| error.to_string())
+        let result = call(&client, &args, &function, definitions, &stop).await;
+        function.handler().stop().await;
+        result
     };
     let signals = async {
         let signal = until_stopped().await?;
@@ -56,68 +61,88 @@ pub(crate) async fn run(client: Client, args: FunctionRunArgs) -> Result<(), Str
         biased;
         signal = signals => {
             let signal = signal.map_err(|why| format!("cannot wait for signals: {why}"))?;
-            return Err(format!("stopped by {signal}; the running batches will be repeated"));
+            Err(format!("stopped by {signal}; the running batches will be repeated"))
         }
-        result = Box::pin(work) => result?,
+        result = Box::pin(work) => result.map(|()| None),
     }
-    let status = status.borrow();
+}
+
+fn group_of(args: &FunctionRunArgs) -> Group<'_> {
+    if args.share { Group::Share(args.group_name()) } else { Group::Consumer(args.group_name()) }
+}
+
+/// Each topic has a member of its own in the group. If one fails, all stop.
+async fn call(
+    client: &Client,
+    args: &FunctionRunArgs,
+    function: &Function,
+    definitions: Vec<Definition>,
+    stop: &watch::Sender<bool>,
+) -> Result<(), String> {
+    let tested = function.test_destinations().await;
+    tested.map_err(|failure| failure.to_string().replace("weir.remote.storage.url", "--on-failure"))?;
+    function.handler().test().await.map_err(|failure| failure.to_string())?;
+    if args.share {
+        Box::pin(prepare_share_group(client, args)).await?;
+    }
+    let topic = args.topics.join(",");
     tracing::info!(
         function = args.name,
-        records = status.records,
-        given_up = status.dead_letters,
-        "the function has stopped"
+        topic,
+        group = args.group_name(),
+        "the handler has started; joining the group"
     );
+    let mut statuses = Vec::new();
+    let mut members = Vec::new();
+    for definition in definitions {
+        // A JoinGroup blocks its connection until the other members have joined.
+        let own = client.reconnecting();
+        let destination = function.for_topic(&definition.topic).with_client(&own).into_destination();
+        let task = Task::new(connections(&own), definition, destination);
+        statuses.push(task.status.subscribe());
+        members.push(Box::pin(async move {
+            let result = task.run_in_group(group_of(args), stop.subscribe()).await;
+            stop.send_replace(true);
+            result
+        }));
+    }
+    join_all(members).await.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())?;
+    let records: u64 = statuses.iter().map(|status| status.borrow().records).sum();
+    let given_up: u64 = statuses.iter().map(|status| status.borrow().dead_letters).sum();
+    tracing::info!(function = args.name, records, given_up, "the function has stopped");
     Ok(())
 }
 
-/// The options under the names that they have in a mapping of the cluster.
-fn settings(args: &FunctionRunArgs) -> Result<BTreeMap<String, String>, String> {
-    let filter = |text: &String| match text.strip_prefix('@') {
-        Some(path) => read_text(path).map_err(|why| format!("--filter: cannot read {path}: {why}")),
-        None => Ok(text.clone()),
-    };
-    let filters: Vec<String> = args.filters.iter().map(filter).collect::<Result<_, _>>()?;
-    let settings = [
-        ("topic", Some(args.topic.clone())),
-        ("to", Some("function+process".to_owned())),
-        ("from", Some(args.from.clone())),
-        ("batch.size", args.batch_size.clone()),
-        ("batch.bytes", Some(args.batch_bytes.to_string())),
-        ("window", args.window.clone()),
-        ("filter", Some(serde_json::json!(filters).to_string())),
-        ("call.timeout", args.call_timeout.clone()),
-        ("retries", args.retries.clone()),
-        ("record.age.max", args.max_record_age.clone()),
-        ("bisect", Some(args.bisect.to_string())),
-        ("partial.failures", Some(args.partial_failures.to_string())),
-        ("on.failure", args.on_failure.clone()),
-        ("concurrency", args.concurrency.clone()),
-        ("parallel", Some(args.parallel.to_string())),
-        ("event.source", args.event_source.clone()),
-        ("source.arn", args.source_arn.clone()),
-    ];
-    Ok(settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
-}
-
-/// The error about a setting starts with its name.
-fn with_option(error: SettingError) -> String {
-    let error = error.to_string();
-    match error.split_once(' ') {
-        Some(("record.age.max", rest)) => format!("--max-record-age {rest}"),
-        Some(("dead.letter.topic", _)) => {
-            "a function cannot read its own dead letters; give this one another name".to_owned()
-        }
-        Some(("the", _)) | None => error.replace("a delivery", "a function"),
-        Some((name, rest)) => {
-            format!("--{} {}", name.replace('.', "-"), rest.replace(", a time or group:NAME", " or a time"))
-        }
+/// One for each topic.
+fn definitions(args: &FunctionRunArgs) -> Result<Vec<Definition>, String> {
+    if args.topics.len() > TOPICS_MAX {
+        return Err(format!("a function can read at most {TOPICS_MAX} topics"));
     }
+    if args.topics.iter().any(|topic| args.on_failure == Some(format!("kafka://{topic}"))) {
+        return Err("--on-failure must differ from --topic".to_owned());
+    }
+    let mut settings = settings::of(args)?;
+    let of_topic = |topic: &String| {
+        settings.insert("topic".to_owned(), topic.clone());
+        Definition::parse(&args.name, &settings).map_err(with_option)
+    };
+    args.topics.iter().map(of_topic).collect()
 }
 
 fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Result<Function, SettingError> {
-    let (mut options, host) = (definition.options.clone(), client.host.clone());
+    let host = client.host.clone();
+    let environment = Environment::new(std::env::vars_os(), &args.variables).of_function(
+        &args.name,
+        args.function_arn.as_deref(),
+        args.source_arn.as_deref(),
+    );
+    let mut options = definition.options.clone();
+    options.set("function.arn", &environment.function_arn);
     let mapping = Mapping::parse(&mut options, args.parallel.max(CONCURRENCY_DEFAULT))?;
-    let processes = Processes::new(&host, &args.name, &args.command, &mut options)?;
+    let mut processes = Processes::new(&host, environment, &args.command, &mut options)?;
+    if !args.shared_tmp {
+        processes.isolate_tmp();
+    }
     let context = Context {
         host: host.clone(),
         name: args.name.clone(),
@@ -133,47 +158,52 @@ fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Res
     Function::new(client, definition, mapping, Box::new(processes), options, &context)
 }
 
-/// Checks the topics, and starts the first process.
+/// Checks the options and the topics. It changes nothing.
 async fn prepare(
     client: &Client,
-    lasting: &Client,
+    registry: &Settings,
     args: &FunctionRunArgs,
     definition: &Definition,
-) -> Result<Box<dyn Destination>, String> {
+) -> Result<Function, String> {
     if let Some(group) = &definition.from_group {
         return Err(format!("to continue at the offsets of a group, use --group {group}"));
     }
-    let mut function = open(lasting, args, definition).map_err(with_option)?;
-    let topic = client.topic(&args.topic).await?;
-    if let Some(output) = &args.output {
+    // Only the first requests fail immediately if the cluster is down.
+    let mut function = open(&client.reconnecting(), args, definition).map_err(with_option)?;
+    client.topics(&args.topics).await?;
+    if let Some(topic) =
+        args.on_failure.as_deref().and_then(|url| url.strip_prefix("kafka://")).filter(|_| args.dry_run)
+    {
+        client.topic(topic).await.map_err(|why| format!("--on-failure: {why}"))?;
+    }
+    if let Some(output) = &args.output_topic {
         function.set_output(open_output(client, args, output).await?);
     }
-    let mut destination = function.into_destination();
-    destination
-        .test()
-        .await
-        .map_err(|failure| failure.to_string().replace("weir.remote.storage.url", "--on-failure"))?;
-    if args.share {
-        let partitions: Vec<_> =
-            topic.partitions.iter().map(|it| (args.topic.as_str().into(), it.partition_index)).collect();
-        let group = protocol::Str::from(args.group.as_deref().unwrap_or(&args.name));
-        // If the group has read the topic, a partition without a start offset was added later.
-        let is_new =
-            share_offsets::read(client, &group).await?.keys().all(|(topic, _)| topic.as_str() != args.topic);
-        set_missing_starts(
-            client,
-            if is_new || args.from != "latest" { &args.from } else { "earliest" },
-            &group,
-            &partitions,
-        )
-        .await?;
-        // The group's default would skip the first records of a topic that is created again.
-        let change = [("share.auto.offset.reset", Some("earliest"))];
-        if let Err(error) = configs::change(client, EntityKind::Group, &group, &change).await {
-            tracing::warn!(%error, "cannot set share.auto.offset.reset=earliest; new partitions may start at their end");
-        }
+    if args.decode.is_some() {
+        function.set_schemas(Arc::new(registry.connect(&client.host).await?.client));
     }
-    Ok(destination)
+    function.join(&group_of(args)).map_err(|error| error.to_string())?;
+    Ok(function)
+}
+
+async fn prepare_share_group(client: &Client, args: &FunctionRunArgs) -> Result<(), String> {
+    let group = protocol::Str::from(args.group_name());
+    let known = share_offsets::read(client, &group).await?;
+    for name in &args.topics {
+        let topic = client.topic(name).await?;
+        let partitions: Vec<_> =
+            topic.partitions.iter().map(|it| (name.as_str().into(), it.partition_index)).collect();
+        // If the group has read the topic, a partition without a start offset was added later.
+        let is_new = known.keys().all(|(topic, _)| topic.as_str() != name);
+        let from = if is_new || args.from != "latest" { &args.from } else { "earliest" };
+        set_missing_starts(client, &from.parse()?, &group, &partitions).await?;
+    }
+    // The group's default would skip the first records of a topic that is created again.
+    let change = [("share.auto.offset.reset", Some("earliest"))];
+    if let Err(error) = configs::change(client, EntityKind::Group, &group, &change).await {
+        tracing::warn!(%error, "cannot set share.auto.offset.reset=earliest; new partitions may start at their end");
+    }
+    Ok(())
 }
 
 async fn open_output(client: &Client, args: &FunctionRunArgs, topic: &str) -> Result<Output, String> {
@@ -181,10 +211,13 @@ async fn open_output(client: &Client, args: &FunctionRunArgs, topic: &str) -> Re
         Some(path) => Client::new(client.host.clone(), &client_config::of_other_cluster(path)?, false),
         None => client.clone(),
     };
-    target.topic(topic).await.map_err(|why| format!("--output: {why}"))?;
-    if topic == args.topic && target.cluster.view().brokers == client.cluster.view().brokers {
+    target.topic(topic).await.map_err(|why| format!("--output-topic: {why}"))?;
+    if args.topics.iter().any(|it| it == topic)
+        && target.cluster.view().brokers == client.cluster.view().brokers
+    {
         return Err(
-            "--output must differ from --topic, because the function would read its own results".to_owned()
+            "--output-topic must differ from --topic, because the function would read its own results"
+                .to_owned(),
         );
     }
     // A transaction cannot include the acknowledgements of a share group.

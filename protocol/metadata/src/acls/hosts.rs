@@ -39,7 +39,7 @@ impl HostPattern {
     }
 
     /// Whether the pattern matches. A dual-stack listener may report an IPv4 client with an IPv4-mapped address.
-    pub(super) fn holds(self, address: IpAddr) -> bool {
+    pub fn holds(self, address: IpAddr) -> bool {
         match self {
             HostPattern::Any => true,
             HostPattern::Nowhere => false,

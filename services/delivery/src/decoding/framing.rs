@@ -16,14 +16,14 @@ pub enum Framing {
 
 /// A key and a value with the same id may be in different contexts of the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Key,
     Value,
 }
 
 impl Framing {
     /// None if the part has no schema id. JSON text never starts like one.
-    pub(super) fn split(self, record: &Record, part: Part) -> Result<Option<Framed<'_>>, RowError> {
+    pub(crate) fn split(self, record: &Record, part: Part) -> Result<Option<Framed<'_>>, RowError> {
         let (data, name) = match (part, self) {
             (Part::Key, Framing::KeysAndValues) => (&record.key, KEY_HEADER),
             (Part::Value, Framing::KeysAndValues | Framing::Values) if record.row.is_none() => {

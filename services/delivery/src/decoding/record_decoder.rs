@@ -113,7 +113,8 @@ impl RecordDecoder {
                     return self.of_connect(payload, schema);
                 }
                 let mut value = rows::parse_json(data)?;
-                let columns = self.schemas.named.as_ref().map(|(_, named)| named.decoder.convert(&mut value));
+                let named = self.schemas.named.as_ref().filter(|_| !self.settings.has_fixed_columns);
+                let columns = named.map(|(_, named)| named.decoder.convert(&mut value));
                 (value, columns.transpose()?)
             }
         };
@@ -266,6 +267,20 @@ impl Decoder for RecordDecoder {
         let Input { mut value, envelope, .. } = self.input(record).ok()??;
         envelope.remove_from(&mut value);
         Some(value.into_row("value"))
+    }
+
+    fn declared_columns(&self) -> Result<Vec<Column>, RowError> {
+        let named = self.schemas.named.as_ref().map(|(_, named)| named.decoder.columns()).transpose()?;
+        let mut columns = named.unwrap_or_default().to_vec();
+        if columns.is_empty() && self.settings.declarations.is_empty() {
+            return Err(RowError("columns.fixed needs columns in schema.subject or column.types".to_owned()));
+        }
+        for column in self.settings.metadata.columns() {
+            if columns.iter().all(|known| known.name != column.name) {
+                columns.push(column);
+            }
+        }
+        Ok(self.settings.declarations.columns(&columns))
     }
 
     fn has_expression(&self) -> bool {

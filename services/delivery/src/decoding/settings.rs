@@ -8,6 +8,7 @@ use super::framing::Framing;
 use super::metadata_columns::MetadataColumns;
 use super::null_structs::NullStructs;
 use crate::changes::{self, Decimals, Mode};
+use crate::destinations::objects::HAS_FIXED_COLUMNS;
 use crate::options::{Choice, Flag, Options, Setting, SettingError, Table, Text, settings};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,6 +65,8 @@ pub struct Settings {
     pub(super) key_format: KeyFormat,
     pub(super) mapping: Mapping,
     pub(super) subject: Option<String>,
+    /// The destination converts rows to the columns of `subject`, so expressions get the plain values.
+    pub(crate) has_fixed_columns: bool,
     pub(super) expression: Option<Arc<Expression>>,
     pub(super) expands: bool,
     /// False if nothing can change a placeholder, or if the expression names it and so handles it itself.
@@ -105,6 +108,7 @@ impl Settings {
                 Mapping::Basic
             }),
             subject: options.find(&SUBJECT)?,
+            has_fixed_columns: options.peek(&HAS_FIXED_COLUMNS)? == Some(true),
             expands: options.find(&EXPAND)?.unwrap_or(is_new)
                 && expression.as_ref().is_some_and(Expression::may_have_several_outputs),
             null_structs: options.get(&NULL_STRUCTS)?,

@@ -9,8 +9,10 @@ use serde_json::Value;
 use wire::client::View;
 
 use super::Mapping;
+use super::decoder::{self, Field, Views};
 use super::mapping::EventSource;
 use crate::batch::Record;
+use crate::decoding::framing::Part;
 
 /// Lambda's limits for an event and for a response.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 6 << 20;
@@ -21,10 +23,11 @@ pub(crate) const RECORDS_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - (16 << 10);
 const RECORD_OVERHEAD_BYTES: usize = 440;
 const SERVERS_MAX: usize = 16;
 pub(super) const REGION: &str = "us-east-1";
+pub(super) const ACCOUNT: &str = "000000000000";
 
 /// The ARN of something that has no account at AWS.
 pub(super) fn arn(service: &str, resource: &str) -> String {
-    format!("arn:aws:{service}:{REGION}:000000000000:{resource}")
+    format!("arn:aws:{service}:{REGION}:{ACCOUNT}:{resource}")
 }
 
 pub(super) fn function_arn(name: &str) -> String {
@@ -52,11 +55,23 @@ pub(super) fn key_bytes_max(record: &Record) -> usize {
 }
 
 impl Mapping {
+    /// The default gets the region and the account of the function.
+    pub(super) fn source_arn_or(&self, default: impl FnOnce() -> String) -> String {
+        match (&self.source_arn, &self.function_arn) {
+            (Some(given), _) => given.clone(),
+            (None, None) => default(),
+            (None, Some(function)) => {
+                let place: Vec<&str> = function.split(':').skip(3).take(2).collect();
+                default().replacen(&format!("{REGION}:{ACCOUNT}"), &place.join(":"), 1)
+            }
+        }
+    }
+
     /// Like `size_bytes_max`. A record of a stream also has the ARN and its sequence number twice.
     pub(crate) fn event_bytes_max(&self, record: &Record) -> usize {
         let of_stream = || {
             RECORD_OVERHEAD_BYTES
-                + 2 * self.source_arn.as_ref().map_or(0, String::len)
+                + 2 * self.source_arn.as_ref().or(self.function_arn.as_ref()).map_or(0, String::len)
                 + key_bytes_max(record)
         };
         size_bytes_max(record) + if self.source == EventSource::Kinesis { of_stream() } else { 0 }
@@ -73,7 +88,7 @@ pub(crate) struct Envelope<'a> {
 
 impl<'a> Envelope<'a> {
     pub(super) fn new(topic: &'a str, mapping: &Mapping, view: &View) -> Envelope<'a> {
-        let arn = || mapping.source_arn.clone().unwrap_or_else(|| cluster_arn(view));
+        let arn = || mapping.source_arn_or(|| cluster_arn(view));
         let servers: Vec<&str> = view.brokers.values().take(SERVERS_MAX).map(String::as_str).collect();
         Envelope {
             topic,
@@ -83,7 +98,7 @@ impl<'a> Envelope<'a> {
     }
 
     /// There must be at least one record, and all are of one partition.
-    pub(crate) fn encode(&self, records: &[Record]) -> String {
+    pub(super) fn encode(&self, records: &[Record], views: &Views) -> String {
         let mut out = String::with_capacity(records.iter().map(size_bytes_max).sum::<usize>() + 512);
         let _ = match self.arn.as_deref().map(Value::from) {
             Some(arn) => write!(out, r#"{{"eventSource":"aws:kafka","eventSourceArn":{arn}"#),
@@ -96,7 +111,7 @@ impl<'a> Envelope<'a> {
         let start = format!(r#"{{"topic":{},"partition":{partition},"offset":"#, Value::from(self.topic));
         write_list(&mut out, records, |out, record| {
             out.push_str(&start);
-            write_record(out, record);
+            write_record(out, record, views);
         });
         out + "]}}"
     }
@@ -112,17 +127,29 @@ fn write_list<T>(out: &mut String, items: &[T], write: impl Fn(&mut String, &T))
 }
 
 /// From the value of `offset` on. A null key or value is left out.
-fn write_record(out: &mut String, record: &Record) {
-    let ((_, offset), time_ms) = (record.position_in_topic(), record.timestamp_ms);
+fn write_record(out: &mut String, record: &Record, views: &Views) {
+    let (_, offset) = record.position_in_topic();
+    let time_ms = record.timestamp_ms;
     let _ = write!(out, r#"{offset},"timestamp":{time_ms},"timestampType":""#);
     out.push_str(timestamp_type(record));
-    for (name, field) in [(r#"","key":""#, &record.key), (r#"","value":""#, &record.value)] {
-        if let Some(field) = field {
-            out.push_str(name);
-            STANDARD.encode_string(field, out);
+    out.push('"');
+    for part in [Part::Key, Part::Value] {
+        let name = decoder::name_of(part);
+        let decoded = views.get(&record.offset).and_then(|view| view.get(&part));
+        if let Some(data) = decoded.map(|it| &it.data).or(decoder::data_of(record, part)) {
+            out.extend([",\"", name, "\":\""]);
+            STANDARD.encode_string(data, out);
+            out.push('"');
+        }
+        if let Some(Field { format, id, .. }) = decoded {
+            let _ = write!(
+                out,
+                r#","{name}SchemaMetadata":{{"dataFormat":"{}","schemaId":"{id}"}}"#,
+                format.name()
+            );
         }
     }
-    out.push_str(r#"","headers":["#);
+    out.push_str(r#","headers":["#);
     write_list(out, &record.headers, |out, (key, value)| {
         let _ = write!(out, "{{{}:[", Value::from(key.as_str()));
         // AWS writes Java's signed bytes, and its library for Go rejects others.
@@ -146,7 +173,8 @@ mod tests {
         let (key, value) = (Some("k".into()), Some("".into()));
         let first = Record { offset: 15, timestamp_ms: 7, key, value, headers, ..Record::default() };
         let second = Record { offset: 16, has_append_time: true, ..Record::default() };
-        let event = Envelope { topic: "t", arn: None, servers: "a:1".into() }.encode(&[first, second]);
+        let event =
+            Envelope { topic: "t", arn: None, servers: "a:1".into() }.encode(&[first, second], &Views::new());
         let expected = json!({"eventSource": "SelfManagedKafka", "bootstrapServers": "a:1", "records": {"t-0": [
             {"topic": "t", "partition": 0, "offset": 15, "timestamp": 7, "timestampType": "CREATE_TIME",
              "key": "aw==", "value": "", "headers": [{"h\"": [-61, -87]}, {"n": []}]},
@@ -169,7 +197,7 @@ mod tests {
             headers: vec![("\u{1}".repeat(9), Some(vec![128; 9].into())); 3],
             origin: None,
         };
-        let size = |count| envelope.encode(&vec![record.clone(); count]).len();
+        let size = |count| envelope.encode(&vec![record.clone(); count], &Views::new()).len();
         assert!(size(2) - size(1) <= size_bytes_max(&record));
     }
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 use web::UrlParts;
 
 use super::Function;
+use super::decoder::Views;
 use super::event::function_arn;
 use super::writer::{Outgoing, Writer};
 use crate::batch::Record;
@@ -30,6 +31,7 @@ pub(super) enum Condition {
     RetryAttemptsExhausted,
     RecordAgeExceeded,
     MaximumPayloadSizeExceeded,
+    DeserializationError,
 }
 
 /// Why records are given up.
@@ -58,9 +60,12 @@ impl FailureStore {
         };
         let url = url.strip_prefix("arn:aws:s3:::").map_or(url.clone(), |bucket| format!("s3://{bucket}"));
         match UrlParts::of(&url).map(|url| (url.scheme, url.rest)) {
-            Some(("kafka", topic)) if topic == of.topic || InternalTopic::of(topic).is_some() => Err(
-                SettingError::invalid(SETTING, "must differ from topic, and from the cluster's own topics"),
-            ),
+            Some(("kafka", topic)) if of.selection.matches(topic) || InternalTopic::of(topic).is_some() => {
+                Err(SettingError::invalid(
+                    SETTING,
+                    "must differ from topic, and from the cluster's own topics",
+                ))
+            }
             Some(("kafka", topic)) => {
                 metadata::topic_name::check(topic).map_err(|why| SettingError::Name(why).within(SETTING))?;
                 Ok(FailureStore::Topic(Writer::new(connections(client), topic)))
@@ -118,7 +123,7 @@ fn iso(ms: i64) -> String {
 impl Function {
     /// Takes up to `records_per_write` records of one partition.
     pub(super) async fn store_failure(&self, records: &[Record], cause: &Cause) -> Result<(), TaskError> {
-        match &self.failures {
+        match &*self.failures {
             FailureStore::DeadLetters(writer) => {
                 letters::write(&self.client, writer, &self.definition, records, &cause.reason).await
             }
@@ -145,7 +150,8 @@ impl Function {
             let value = self.failure_record(std::slice::from_ref(record), cause, has_payload);
             result = writer
                 .write(&[Outgoing::new(key.clone(), Some(value.into()), record.partition, partitions)])
-                .await;
+                .await
+                .map_err(TaskError::from);
             if !matches!(result, Err(TaskError::TooLarge(_))) {
                 break;
             }
@@ -155,13 +161,15 @@ impl Function {
 
     fn failure_record(&self, records: &[Record], cause: &Cause, has_payload: bool) -> String {
         let (envelope, first, last) = (self.envelope(), &records[0], &records[records.len() - 1]);
-        let payload = self.event(records);
+        let payload = self.event(records, &Views::new());
+        let function_arn =
+            self.mapping.function_arn.clone().unwrap_or_else(|| function_arn(&self.definition.name));
         let mut json = json!({
             "version": "1.0",
             "timestamp": iso(self.client.host.clock().wall_ms()),
             "requestContext": {
                 "requestId": cause.request_id,
-                "functionArn": function_arn(&self.definition.name),
+                "functionArn": function_arn,
                 "condition": format!("{:?}", cause.condition),
                 "approximateInvokeCount": cause.calls,
             },

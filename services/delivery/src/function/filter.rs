@@ -3,6 +3,7 @@
 //! As on AWS, a pattern that expects another format than the record has excludes it for Kinesis, but not for Kafka.
 
 mod rule;
+mod wildcard;
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,8 @@ const FIELDS: [&str; 7] = ["value", "key", "topic", "partition", "offset", "time
 const STREAM_FIELDS: [&str; 3] = ["data", "partitionKey", "approximateArrivalTimestamp"];
 /// How far a search follows arrays inside of arrays.
 const ARRAY_DEPTH_MAX: usize = 8;
+/// Dots nest a pattern beyond the limit of the JSON parser.
+const PATTERN_DEPTH_MAX: usize = 128;
 
 /// A record passes if there is no pattern, or if one matches.
 pub(super) struct Filter(Vec<Pattern>);
@@ -38,18 +41,24 @@ enum Expectation {
 
 /// Only the fields that a pattern names are parsed further.
 type Object<'a> = BTreeMap<String, &'a RawValue>;
+/// The members of one or several objects. In patterns and records, `a.b` is the same as `b` inside of `a`.
+type Members<'a> = [(&'a str, &'a RawValue)];
+
+fn members<'a>(object: &'a Object<'a>) -> impl Iterator<Item = (&'a str, &'a RawValue)> {
+    object.iter().map(|(name, json)| (name.as_str(), *json))
+}
 
 /// Each text follows the name of the setting.
 #[derive(Debug, thiserror::Error)]
 pub enum FilterError {
     #[error(
-        "has the invalid rule {0}; use a value, prefix, suffix, equals-ignore-case, anything-but, numeric \
-         or exists"
+        "has the invalid rule {0}; use a value, prefix, suffix, equals-ignore-case, wildcard, cidr, \
+         anything-but, numeric or exists"
     )]
     Rule(Value),
     #[error("is not JSON: {0}")]
     NotJson(serde_json::Error),
-    #[error("may have {PATTERNS_MAX} patterns of {PATTERN_BYTES_MAX} bytes")]
+    #[error("may have {PATTERNS_MAX} patterns of {PATTERN_BYTES_MAX} bytes and {PATTERN_DEPTH_MAX} levels")]
     TooLarge,
     #[error("has {0} where it needs an object with fields")]
     NotObject(Value),
@@ -84,8 +93,13 @@ impl Filter {
             _ if self.0.len() == PATTERNS_MAX || json.to_string().len() > PATTERN_BYTES_MAX => {
                 Err(FilterError::TooLarge)
             }
-            _ => Pattern::parse(json, known).map(|pattern| self.0.push(pattern)),
+            _ => Pattern::parse(json, known, PATTERN_DEPTH_MAX).map(|pattern| self.0.push(pattern)),
         }
+    }
+
+    /// Whether a pattern has this field of a record.
+    pub(super) fn names(&self, field: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.names(field))
     }
 
     pub(super) fn passes(&self, topic: &str, record: &Record) -> bool {
@@ -113,19 +127,25 @@ impl Filter {
 
 impl Pattern {
     /// `known` has the fields of a record, and is empty for a nested pattern.
-    fn parse(json: &Value, known: &[&str]) -> Result<Pattern, FilterError> {
+    fn parse(json: &Value, known: &[&str], depth_left: usize) -> Result<Pattern, FilterError> {
+        let depth_left = depth_left.checked_sub(1).ok_or(FilterError::TooLarge)?;
         let is_of_record = !known.is_empty();
         let fields = json.as_object().filter(|fields| !fields.is_empty());
         let mut pattern = Pattern::default();
         for (name, value) in fields.ok_or_else(|| FilterError::NotObject(json.clone()))? {
+            let nested = name.split_once('.').map(|(first, rest)| (first, serde_json::json!({rest: value})));
+            let (name, value) =
+                nested.as_ref().map_or((name.as_str(), value), |(first, rest)| (*first, rest));
             let expected = match value {
                 Value::Array(items) if name == "$or" && !items.is_empty() => {
-                    pattern.alternatives =
-                        items.iter().map(|it| Pattern::parse(it, known)).collect::<Result<_, _>>()?;
+                    pattern.alternatives = items
+                        .iter()
+                        .map(|it| Pattern::parse(it, known, depth_left))
+                        .collect::<Result<_, _>>()?;
                     continue;
                 }
-                _ if is_of_record && !known.contains(&name.as_str()) => {
-                    return Err(FilterError::UnknownField { name: name.clone(), known: known.join(", ") });
+                _ if is_of_record && !known.contains(&name) => {
+                    return Err(FilterError::UnknownField { name: name.to_owned(), known: known.join(", ") });
                 }
                 Value::Array(_) if is_of_record && name == "data" => {
                     return Err(FilterError::DataNotObject);
@@ -133,14 +153,31 @@ impl Pattern {
                 Value::Array(items) if !items.is_empty() => {
                     Expectation::Rules(items.iter().map(Rule::parse).collect::<Result<_, _>>()?)
                 }
-                Value::Object(_) if !is_of_record || ["value", "key", "data"].contains(&name.as_str()) => {
-                    Expectation::Object(Pattern::parse(value, &[])?)
+                Value::Object(_) if !is_of_record || ["value", "key", "data"].contains(&name) => {
+                    Expectation::Object(Pattern::parse(value, &[], depth_left)?)
                 }
-                _ => return Err(FilterError::NotList(name.clone())),
+                _ => return Err(FilterError::NotList(name.to_owned())),
             };
-            pattern.fields.push((name.clone(), expected));
+            pattern.insert(name.to_owned(), expected);
         }
         Ok(pattern)
+    }
+
+    /// `a.b` and `a.c` must match the same item of an array `a`.
+    fn insert(&mut self, name: String, expected: Expectation) {
+        match (self.fields.iter_mut().find(|(own, _)| *own == name), expected) {
+            (Some((_, Expectation::Object(own))), Expectation::Object(other))
+                if other.alternatives.is_empty() =>
+            {
+                other.fields.into_iter().for_each(|(name, expected)| own.insert(name, expected));
+            }
+            (_, expected) => self.fields.push((name, expected)),
+        }
+    }
+
+    fn names(&self, field: &str) -> bool {
+        self.fields.iter().any(|(name, _)| name == field)
+            || self.alternatives.iter().any(|it| it.names(field))
     }
 
     fn matches(&self, has_field: &dyn Fn(&str, &Expectation) -> bool) -> bool {
@@ -149,14 +186,34 @@ impl Pattern {
     }
 
     fn matches_object(&self, object: &Object<'_>) -> bool {
-        self.matches(&|name, expected| match object.get(name) {
-            Some(json) => expected.accepts_json(json.get(), ARRAY_DEPTH_MAX),
-            None => expected.accepts_leaf(None),
-        })
+        self.matches_members(&Vec::from_iter(members(object)))
+    }
+
+    fn matches_members(&self, all: &Members<'_>) -> bool {
+        self.matches(&|name, expected| expected.accepts_member(name, all))
     }
 }
 
 impl Expectation {
+    fn accepts_member(&self, name: &str, all: &Members<'_>) -> bool {
+        let values = || all.iter().filter(|(own, _)| *own == name).map(|(_, json)| json.get());
+        let accepts = |json: &str| self.accepts_json(json, ARRAY_DEPTH_MAX);
+        let Expectation::Object(pattern) = self else {
+            return values().map(accepts).max().unwrap_or_else(|| self.accepts_leaf(None));
+        };
+        let in_array = values().filter(|json| json.starts_with('[')).map(accepts).max();
+        let objects: Vec<Object<'_>> = values().filter_map(|json| serde_json::from_str(json).ok()).collect();
+        let dotted =
+            all.iter().filter_map(|(own, json)| Some((own.strip_prefix(name)?.strip_prefix('.')?, *json)));
+        let mut inner: Vec<(&str, &RawValue)> = dotted.collect();
+        for object in &objects {
+            inner.extend(members(object));
+        }
+        in_array
+            .filter(|matches| *matches || inner.is_empty())
+            .unwrap_or_else(|| pattern.matches_members(&inner))
+    }
+
     fn accepts_bytes(&self, bytes: Option<&[u8]>) -> bool {
         let Ok(text) = bytes.map(str::from_utf8).transpose() else { return true };
         match (self, text.and_then(|text| serde_json::from_str::<Object<'_>>(text).ok())) {
@@ -190,7 +247,7 @@ impl Expectation {
     fn accepts_leaf(&self, leaf: Option<&Value>) -> bool {
         match self {
             Expectation::Rules(rules) => rules.iter().any(|rule| rule.holds(leaf)),
-            Expectation::Object(pattern) => pattern.matches_object(&Object::new()),
+            Expectation::Object(pattern) => pattern.matches_members(&[]),
         }
     }
 }
@@ -218,6 +275,11 @@ mod tests {
             (r#"{"anything-but":["a",1]}"#, r#""b""#, "1"),
             (r#"{"anything-but":{"prefix":["a","b"]}}"#, r#""ca""#, r#""ba""#),
             (r#"{"numeric":[">",1,"<=",2]}"#, "2", "1"),
+            (r#"{"wildcard":"ab*b*ba"}"#, r#""abxbba""#, r#""abba""#),
+            (r#"{"wildcard":"a\\*"}"#, r#""a*""#, r#""a*b""#),
+            (r#"{"anything-but":{"wildcard":["*/lib/*","x"]}}"#, r#""/bin/a""#, r#""/lib/a""#),
+            (r#"{"cidr":"10.0.0.7/24"}"#, r#""10.0.0.255""#, r#""10.0.1.0""#),
+            (r#"{"cidr":"2001:db8::/32"}"#, r#""2001:db8::1""#, r#""32.1.13.184""#),
             (r#"{"exists":true}"#, "null", r#"{"b":1}"#),
             (r#"{"exists":false}"#, "[]", "0"),
         ] {
@@ -226,6 +288,21 @@ mod tests {
             assert_eq!((with(accepted), with(excluded)), (true, false), "{rule}");
             assert_eq!(passes(&filter, b"{}"), rule.contains("false"), "{rule}");
         }
+    }
+
+    #[test]
+    fn a_name_with_dots_is_the_same_as_nested_names() {
+        for filter in
+            [r#"{"value":{"a":{"b":{"c":[1]},"d":[2]}}}"#, r#"{"value.a.b.c":[1],"value":{"a.d":[2]}}"#]
+        {
+            assert!(passes(filter, br#"{"a":{"b":{"c":1},"d":2}}"#), "{filter}");
+            assert!(passes(filter, br#"{"a.b":{"c":1},"a":{"d":2,"b":{}}}"#), "{filter}");
+            assert!(passes(filter, br#"{"a":[{"b.c":1,"d":2}]}"#), "{filter}");
+            assert!(!passes(filter, br#"{"a":[{"b.c":1},{"d":2}]}"#), "{filter}");
+            assert!(!passes(filter, br#"{"ab.c":1,"a.d":2}"#), "{filter}");
+        }
+        assert!(!passes(r#"{"value":{"a":{"b":[{"exists":false}]}}}"#, br#"{"a":{},"a.b":1}"#));
+        assert!(Filter::parse(&format!(r#"{{"value{}":[1]}}"#, ".".repeat(4000))).is_err());
     }
 
     #[test]
@@ -254,8 +331,9 @@ mod tests {
 
     #[test]
     fn a_pattern_that_could_never_match_is_refused() {
-        let invalid = r#"{} {"data":["a"]} {"value":"a"} {"value":[]} {"value":[{"wildcard":"*"}]} {"topic":{"a":[1]}}
-            {"value":[{"numeric":[">"]}]} {"value":[[1]]} {"$or":[{"a":[1]}]} {"value":[{"prefix":1}]}"#;
+        let invalid = r#"{} {"data":["a"]} {"value":"a"} {"value":[]} {"value":[{"wildcard":"**"}]} {"topic":{"a":[1]}}
+            {"value":[{"numeric":[">"]}]} {"value":[[1]]} {"$or":[{"a":[1]}]} {"value":[{"prefix":1}]}
+            {"value":[{"cidr":"10.0.0.0/33"}]} {"value":[{"cidr":"*"}]} {"topic.a":[1]}"#;
         invalid.split_whitespace().for_each(|text| assert!(Filter::parse(text).is_err(), "{text}"));
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::filter::Filter;
+use crate::decoding::framing::Part;
 use crate::options::{Choice, Flag, Number, Options, Seconds, SettingError, Text, settings};
 
 /// As in Lambda.
@@ -13,6 +14,8 @@ const SOURCES: &[(&str, EventSource)] = &[
     ("SelfManagedKafka", EventSource::SelfManaged),
     ("aws:kinesis", EventSource::Kinesis),
 ];
+const DECODED_PARTS: &[(&str, &[Part])] =
+    &[("none", &[]), ("value", &[Part::Value]), ("key", &[Part::Key]), ("all", &[Part::Key, Part::Value])];
 
 settings! { SETTINGS;
     BATCH_SIZE: Number = Number(1..=10_000), "batch.size" = "100", Output,
@@ -35,6 +38,11 @@ settings! { SETTINGS;
     EVENT_SOURCE: Choice<EventSource> = Choice(SOURCES), "event.source" = "aws:kafka", Output,
         "The form of events.";
     SOURCE_ARN: Text = Text, "source.arn", Output, "The ARN of the source in events.";
+    FUNCTION_ARN: Text = Text, "function.arn", Output, "The ARN of the function in failure records.";
+    DECODE: Choice<&'static [Part]> = Choice(DECODED_PARTS), "decode" = "none", Output,
+        "The parts of a record that are [decoded with the registry](function-events.md#schemas) before the filter.";
+    DECODE_FORMAT: Choice<bool> = Choice(&[("json", false), ("source", true)]), "decode.format" = "json", Output,
+        "Events have these parts as JSON, or as their bytes without the schema id.";
     CALL_TIMEOUT: Seconds = Seconds(1..=CALL_TIMEOUT_MAX.as_secs()), "call.timeout", Output,
         "The time-out of a call. The default is 930 s with `lambda+`, and otherwise 60 s.";
 }
@@ -61,6 +69,9 @@ pub struct Mapping {
     pub(super) has_partial_failures: bool,
     pub(super) source: EventSource,
     pub(super) source_arn: Option<String>,
+    pub(super) function_arn: Option<String>,
+    pub(super) decoded_parts: &'static [Part],
+    pub(super) keeps_source_format: bool,
 }
 
 impl Mapping {
@@ -72,6 +83,7 @@ impl Mapping {
         let source = options.get(&EVENT_SOURCE)?;
         let parse_filter =
             if source == EventSource::Kinesis { Filter::parse_for_stream } else { Filter::parse };
+        let has_format = options.contains(DECODE_FORMAT.name);
         let mapping = Mapping {
             batch_size: options.get(&BATCH_SIZE)? as usize,
             window: options.get(&WINDOW)?,
@@ -84,7 +96,22 @@ impl Mapping {
             has_partial_failures: options.get(&PARTIAL_FAILURES)?,
             source,
             source_arn: options.find(&SOURCE_ARN)?,
+            function_arn: options.find(&FUNCTION_ARN)?,
+            decoded_parts: options.get(&DECODE)?,
+            keeps_source_format: options.get(&DECODE_FORMAT)?,
         };
+        if mapping.decodes() && source == EventSource::Kinesis {
+            return Err(SettingError::conflict("decode is not possible with aws:kinesis events"));
+        }
+        if has_format && !mapping.decodes() {
+            return Err(SettingError::conflict("decode.format has no effect without decode"));
+        }
+        if mapping.function_arn.as_deref().is_some_and(|arn| !is_function_arn(arn)) {
+            return Err(SettingError::invalid(
+                FUNCTION_ARN.name,
+                "must have the form arn:aws:lambda:REGION:ACCOUNT:function:NAME",
+            ));
+        }
         match &mapping.source_arn {
             Some(_) if source == EventSource::SelfManaged => {
                 Err(SettingError::conflict("source.arn has no effect with SelfManagedKafka"))
@@ -96,6 +123,18 @@ impl Mapping {
             _ => Ok(mapping),
         }
     }
+
+    pub fn decodes(&self) -> bool {
+        !self.decoded_parts.is_empty()
+    }
+}
+
+fn is_function_arn(arn: &str) -> bool {
+    let fields: Vec<&str> = arn.split(':').collect();
+    matches!(fields[..], ["arn", _, "lambda", _, _, "function", _, ..])
+        && !fields.contains(&"")
+        && arn.len() <= ARN_BYTES_MAX
+        && arn.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 /// Takes the setting `call.timeout`.
@@ -114,7 +153,8 @@ mod tests {
     #[test]
     fn a_value_outside_of_lambdas_range_is_named() {
         let invalid = "batch.size=0 batch.size=10001 window=301s window=-1s window=9999999999999999999ms parallel=11 \
-                       concurrency=0 retries=-2 record.age.max=59s bisect=yes event.source=x source.arn=x filter=x";
+                       concurrency=0 retries=-2 record.age.max=59s bisect=yes event.source=x source.arn=x filter=x \
+                       function.arn=arn:x decode=x decode.format=json";
         for (name, value) in invalid.split(' ').filter_map(|setting| setting.split_once('=')) {
             assert!(with(name, value).err().unwrap().to_string().starts_with(name), "{name}={value}");
         }

@@ -9,12 +9,13 @@ use futures_util::future::{BoxFuture, join_all};
 use host::{Backoff, Mutex};
 use tokio::sync::watch;
 
+use super::decoder::{self, Selected, Views};
 use super::event::RECORDS_BYTES_MAX;
 use super::failures::{Cause, Condition};
 use super::reply::Reply;
-use super::writer::Outgoing;
+use super::writer::{Outgoing, is_rejection};
 use super::{Function, Mapping};
-use crate::batch::Record;
+use crate::batch::{Record, share_thread};
 use crate::task::TaskError;
 
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(100);
@@ -41,6 +42,16 @@ pub(crate) fn take_batches(queue: &mut VecDeque<Record>, mapping: &Mapping) -> V
     batches.into_iter().map(|(batch, _)| batch).filter(|batch| !batch.is_empty()).collect()
 }
 
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Usual,
+    /// The topic has refused a transaction. The output of each call is tried alone, with transactional ids that have
+    /// this prefix, so that a rejected result fails only its call.
+    TryOutput(String),
+    /// A share group would discard the records after this delivery, so they are given up without a call.
+    LastDelivery(i16),
+}
+
 /// The runner's view of a pass. Dropping it stops the pass.
 pub(crate) struct Pass {
     progress: Arc<Mutex<Vec<Progress>>>,
@@ -54,6 +65,7 @@ struct Progress {
     unfinished: Option<(i64, i64)>,
     waits_for_parents: bool,
     error: Option<TaskError>,
+    failures: u64,
 }
 
 #[derive(Default)]
@@ -76,6 +88,7 @@ impl Pass {
     pub(crate) fn new(
         function: &Arc<Function>,
         batches: Vec<Vec<Record>>,
+        mode: &Mode,
     ) -> (Pass, BoxFuture<'static, Result<Outcome, Stopped>>) {
         let progress =
             batches.iter().map(|batch| Progress { unfinished: first_of(batch), ..Progress::default() });
@@ -86,6 +99,8 @@ impl Pass {
                 function: Arc::clone(function),
                 progress: Arc::clone(&pass.progress),
                 index,
+                mode: mode.clone(),
+                views: Views::new(),
                 partition: batch[0].partition,
                 stops: pass.stops.subscribe(),
                 backoff: Backoff::new(function.client.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX),
@@ -126,6 +141,10 @@ impl Pass {
             == Some(true)
     }
 
+    pub(crate) fn failures(&self) -> u64 {
+        self.progress.lock().iter().map(|batch| batch.failures).sum()
+    }
+
     pub(crate) fn error(&self) -> Option<TaskError> {
         self.progress.lock().iter().find_map(|batch| batch.error.clone())
     }
@@ -154,6 +173,9 @@ struct Run {
     progress: Arc<Mutex<Vec<Progress>>>,
     /// In `progress`.
     index: usize,
+    mode: Mode,
+    /// Of the records that are being processed.
+    views: Views,
     partition: i32,
     stops: watch::Receiver<bool>,
     backoff: Backoff,
@@ -162,9 +184,60 @@ struct Run {
 
 impl Run {
     async fn finish(mut self, batch: Vec<Record>) -> Result<Outcome, Stopped> {
+        if let Mode::LastDelivery(count) = self.mode {
+            let reason = format!(
+                "the share group has delivered the record {count} times (share.delivery.count.limit)"
+            );
+            self.give_up(&batch, &self.cause(Condition::RetryAttemptsExhausted, reason, 0)).await?;
+        } else if self.function.mapping.decodes() {
+            let mut rest = VecDeque::from(batch);
+            while !rest.is_empty() {
+                let records = Box::pin(self.decode_event(&mut rest)).await?;
+                self.finish_event(records, first_of(rest.make_contiguous())).await?;
+            }
+        } else {
+            self.finish_event(batch, None).await?;
+        }
+        self.progress.lock()[self.index] = Progress::default();
+        Ok(self.outcome)
+    }
+
+    /// Takes records until those that pass the filter fill an event. Decoding can make them much larger.
+    async fn decode_event(&mut self, rest: &mut VecDeque<Record>) -> Result<Vec<Record>, Stopped> {
+        let mut wanted = Vec::new();
+        let mut bytes = 0;
+        self.views.clear();
+        while let Some(record) = rest.front() {
+            match self.function.select(record).await {
+                Ok(Selected::Wanted(view)) => {
+                    bytes += decoder::event_bytes_max(record, &view);
+                    if bytes > RECORDS_BYTES_MAX && !wanted.is_empty() {
+                        break;
+                    }
+                    self.views.insert(record.offset, view);
+                    wanted.push(record.clone());
+                }
+                Ok(Selected::Filtered) => {}
+                Ok(Selected::Unfit(condition, reason)) => {
+                    self.give_up(std::slice::from_ref(record), &self.cause(condition, reason, 0)).await?;
+                }
+                Err(error) => {
+                    self.wait_after(error.after("cannot read a schema")).await?;
+                    continue;
+                }
+            }
+            rest.pop_front();
+            share_thread(rest.len()).await;
+        }
+        Ok(wanted)
+    }
+
+    /// `next` is the first unfinished record after these.
+    async fn finish_event(&mut self, batch: Vec<Record>, next: Option<(i64, i64)>) -> Result<(), Stopped> {
+        self.progress.lock()[self.index].unfinished = first_of(&batch).or(next);
         // The last part has the lowest offsets.
         let mut parts = vec![batch];
-        while let Some(mut records) = parts.pop() {
+        while let Some(mut records) = parts.pop().filter(|part| !part.is_empty()) {
             if self.function.stream.is_some() {
                 let count = Box::pin(self.wait_for_parents(&records)).await?;
                 parts.extend((count < records.len()).then(|| records.split_off(count)));
@@ -175,11 +248,14 @@ impl Run {
                 parts.push(records.split_off(records.len() / 2));
                 parts.push(records);
             }
-            let unfinished = parts.last().and_then(|part| first_of(part));
+            let unfinished = parts.last().and_then(|part| first_of(part)).or(next);
             self.progress.lock()[self.index].unfinished = unfinished;
         }
-        self.progress.lock()[self.index].error = None;
-        Ok(self.outcome)
+        Ok(())
+    }
+
+    fn cause(&self, condition: Condition, reason: String, calls: u64) -> Cause {
+        Cause { condition, reason, request_id: self.function.new_request_id(), calls }
     }
 
     /// Returns the number of records in the first shard.
@@ -207,14 +283,15 @@ impl Run {
                 return Ok(());
             }
             let request_id = self.function.new_request_id();
-            let Reply { failed, reason, output } = match self.call(&request_id, records).await? {
-                Ok(reply) => reply,
+            let Reply { failed, reason, .. } = match self.call(&request_id, records).await? {
+                Ok(reply) => self.write(reply, records).await?,
                 Err(error) => {
+                    self.function.count_call(Some(&error.to_string()));
                     self.wait_after(error).await?;
                     continue;
                 }
             };
-            self.write(output).await?;
+            self.function.count_call((!failed.is_empty()).then_some(reason.as_str()));
             records.retain(|record| failed.contains(&record.offset));
             if records.is_empty() {
                 return Ok(());
@@ -260,7 +337,7 @@ impl Run {
             () = until_stopped(&mut self.stops) => return Err(Stopped),
             permits = permits => permits,
         };
-        Ok(self.function.attempt(request_id, records).await)
+        Ok(self.function.attempt(request_id, records, &self.views).await)
     }
 
     /// Gives up the records that are too old or too large. A large record is alone in its batch.
@@ -277,8 +354,7 @@ impl Run {
         if unfit.is_empty() {
             return Ok(());
         }
-        self.give_up(&unfit, &Cause { condition, reason, request_id: self.function.new_request_id(), calls })
-            .await
+        self.give_up(&unfit, &self.cause(condition, reason, calls)).await
     }
 
     async fn give_up(&mut self, records: &[Record], cause: &Cause) -> Result<(), Stopped> {
@@ -295,23 +371,42 @@ impl Run {
         Ok(())
     }
 
-    async fn write(&mut self, output: Vec<Outgoing>) -> Result<(), Stopped> {
-        if self.function.is_transactional || output.is_empty() {
-            self.outcome.output.extend(output);
-            return Ok(());
+    /// Takes the output of a call. If the topic rejects a result, the whole call has failed.
+    async fn write(&mut self, mut reply: Reply, records: &[Record]) -> Result<Reply, Stopped> {
+        let function = Arc::clone(&self.function);
+        let Some(writer) = function.output.as_ref().filter(|_| !reply.output.is_empty()) else {
+            return Ok(reply);
+        };
+        let context =
+            if function.is_transactional { "cannot commit the output" } else { "cannot write the output" };
+        loop {
+            let result = match &self.mode {
+                Mode::TryOutput(prefix) => {
+                    let id = format!("{prefix}/trial-{}", self.index);
+                    Box::pin(writer.try_out(id.into(), &reply.output)).await
+                }
+                _ if function.is_transactional => Ok(()),
+                _ => Box::pin(writer.write(&reply.output)).await,
+            };
+            match result {
+                Ok(()) => break,
+                Err(error) if is_rejection(&error) => {
+                    return Ok(Reply::all_failed(records, TaskError::from(error).after(context).to_string()));
+                }
+                Err(error) => self.wait_after(TaskError::from(error).after(context)).await?,
+            }
         }
-        while let Some(writer) = &self.function.output
-            && let Err(error) = Box::pin(writer.write(&output)).await
-        {
-            self.wait_after(error.after("cannot write the output")).await?;
+        if function.is_transactional {
+            self.outcome.output.append(&mut reply.output);
         }
-        Ok(())
+        Ok(reply)
     }
 
     /// Returns the offset of the batch if the error is new.
     fn report(&self, error: &TaskError) -> Option<i64> {
         let progress = &mut self.progress.lock()[self.index];
         let (offset, _) = progress.unfinished.unwrap_or_default();
+        progress.failures += 1;
         let before = progress.error.replace(error.after(&format!("the batch at offset {offset} has failed")));
         (before != progress.error).then_some(offset)
     }
@@ -327,6 +422,11 @@ impl Run {
 
     async fn pause(&mut self, wait: Duration) -> Result<(), Stopped> {
         let clock = self.function.client.host.clock();
+        if matches!(self.mode, Mode::LastDelivery(_)) {
+            // A stop would lose the records.
+            clock.sleep(wait).await;
+            return Ok(());
+        }
         clock.timeout(wait, until_stopped(&mut self.stops)).await.map_or(Ok(()), |()| Err(Stopped))
     }
 }

@@ -1,15 +1,22 @@
 //! A child process that ends with its owner, together with the processes that it has started.
 //!
-//! **Invariant:** its group gets a signal only until the child is reaped, because the id may be reused after that.
+//! **Invariant:** its group gets a signal only while it is known to have a member, because the id may be reused after that.
 
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::sync::Arc;
+use std::time::Duration;
 
-use host::Mutex;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use host::{Clock, Mutex};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process_group, test_kill_process_group, waitid,
+};
 use tokio::sync::watch;
+
+/// The most that Lambda allows between SIGTERM and SIGKILL.
+pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(2);
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Process {
     group: Arc<Group>,
@@ -55,6 +62,22 @@ impl Process {
             .name("weir-handler".to_owned())
             .spawn(move || ended.send(Some(wait(child, &group))))?;
         Ok(process)
+    }
+
+    /// Sends SIGTERM, and kills the processes that remain after `SHUTDOWN_TIME`.
+    pub(super) async fn terminate(mut self, clock: &Clock) {
+        let Some(leader) = self.group.0.lock().take() else { return };
+        // The child may be a wrapper such as a shell. Its end must no longer kill the handler.
+        self.group = Arc::new(Group(Mutex::new(Some(leader))));
+        let _ = kill_process_group(leader, Signal::TERM);
+        let deadline = clock.now() + SHUTDOWN_TIME;
+        while test_kill_process_group(leader).is_ok() {
+            if clock.now() >= deadline {
+                return;
+            }
+            clock.sleep(SHUTDOWN_POLL_INTERVAL).await;
+        }
+        self.group.0.lock().take();
     }
 
     /// Returns the exit status or the signal.

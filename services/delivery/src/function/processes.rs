@@ -1,20 +1,22 @@
 //! A handler that runs as local processes. Only `weir function run` creates one; a node never does.
 //!
 //! A call takes an idle process or starts one. A process that fails, or whose call is dropped, is killed.
+//! After a time-out and at the end, it gets SIGTERM first.
 
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use host::{Host, Mutex};
 
-use super::event::function_arn;
+use super::extensions::Extensions;
 use super::mapping::call_timeout;
-use super::process::Process;
+use super::private_tmp::PrivateTmp;
+use super::process::{Process, SHUTDOWN_TIME};
 use super::runtime_api::{Invocation, RuntimeApi, RuntimeError};
-use super::{CallError, Handler};
+use super::{CallError, Environment, Handler};
 use crate::destination::Failure;
 use crate::options::{Options, SettingError};
 
@@ -24,7 +26,8 @@ const ADVICE: &str = "the command must start a Lambda runtime, such as python -m
 
 pub struct Processes {
     host: Host,
-    name: String,
+    environment: Environment,
+    tmp: Option<PrivateTmp>,
     program: OsString,
     arguments: Vec<OsString>,
     timeout: Duration,
@@ -54,19 +57,38 @@ impl Processes {
     /// Takes the setting `call.timeout`. The host must have one thread, which lasts as long as the processes.
     pub fn new(
         host: &Host,
-        name: &str,
+        mut environment: Environment,
         command: &[OsString],
         options: &mut Options,
     ) -> Result<Processes, SettingError> {
         let (program, arguments) = command.split_first().ok_or(SettingError::NoCommand)?;
+        environment.add_command(program.as_ref(), arguments);
         Ok(Processes {
             host: host.clone(),
-            name: name.to_owned(),
+            environment,
+            tmp: None,
             program: program.clone(),
             arguments: arguments.to_vec(),
             timeout: call_timeout(options, Duration::from_secs(60))?,
             idle: Mutex::default(),
         })
+    }
+
+    /// Gives each process its own `/tmp`, or warns that the system does not permit it.
+    pub fn isolate_tmp(&mut self) {
+        match PrivateTmp::new(self.program.as_ref(), &self.arguments, &mut self.environment) {
+            Ok(tmp) => {
+                if !tmp.shared.is_empty() {
+                    tracing::info!(entries = ?tmp.shared, "the processes share the entries of /tmp that the command or its variables name");
+                }
+                self.tmp = Some(tmp);
+            }
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot give each process a private /tmp, so all use that of the machine; if the handler writes to \
+                 fixed paths there, use --concurrency 1 in a container; --shared-tmp hides this warning"
+            ),
+        }
     }
 
     /// The process writes directly to this one's output, so that its volume costs no memory here.
@@ -75,30 +97,27 @@ impl Processes {
         command
             .args(&self.arguments)
             .stdin(Stdio::null())
+            .env_clear()
+            .env("AWS_LAMBDA_LOG_STREAM_NAME", format!("[$LATEST]{:032x}", self.host.entropy().u128()))
+            .envs(&self.environment.variables)
             .env("AWS_LAMBDA_RUNTIME_API", api.address().to_string());
-        let defaults: [(&str, OsString); 7] = [
-            ("AWS_LAMBDA_FUNCTION_NAME", self.name.as_str().into()),
-            ("AWS_LAMBDA_FUNCTION_VERSION", "$LATEST".into()),
-            ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "1024".into()),
-            ("AWS_LAMBDA_INITIALIZATION_TYPE", "on-demand".into()),
-            ("AWS_LAMBDA_LOG_GROUP_NAME", format!("/aws/lambda/{}", self.name).into()),
-            ("AWS_LAMBDA_LOG_STREAM_NAME", format!("[$LATEST]{:032x}", self.host.entropy().u128()).into()),
-            ("LAMBDA_TASK_ROOT", std::env::current_dir().unwrap_or_default().into()),
-        ];
-        command.envs(defaults.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));
-        // They select other protocols.
-        command.env_remove("_LAMBDA_SERVER_PORT").env_remove("AWS_LAMBDA_MAX_CONCURRENCY");
-        let exempt = match std::env::var("no_proxy").or_else(|_| std::env::var("NO_PROXY")) {
-            Ok(all) if all == "*" => all,
-            Ok(list) if !list.is_empty() => list + ",127.0.0.1",
-            _ => "127.0.0.1".to_owned(),
-        };
-        command.env("no_proxy", &exempt).env("NO_PROXY", exempt);
+        if let Some(tmp) = &self.tmp {
+            tmp.apply(&mut command);
+        }
         command
     }
 
+    /// The API stays open until the end, because a runtime exits when it loses the connection.
+    async fn shut_down(&self, Runtime { process, api }: Runtime, reason: &str) {
+        let clock = self.host.clock();
+        api.announce_shutdown(reason, clock.wall_ms() + SHUTDOWN_TIME.as_millis() as i64);
+        process.terminate(clock).await;
+    }
+
     async fn start(&self) -> Result<Runtime, StartError> {
-        let api = RuntimeApi::start(&self.host).await.map_err(StartError::Port)?;
+        let api = RuntimeApi::start(&self.host, Extensions::new(&self.environment))
+            .await
+            .map_err(StartError::Port)?;
         let process = Process::start(self.command(&api))
             .map_err(|why| StartError::Program(self.program.clone(), why))?;
         self.until_ready(Runtime { process, api }, self.timeout.max(START_TIMEOUT)).await
@@ -122,9 +141,14 @@ impl Processes {
         {
             return Ok(runtime);
         }
+        let hint = if self.tmp.is_some() {
+            "; if it needs files in the machine's /tmp, add --shared-tmp"
+        } else {
+            ""
+        };
         Box::pin(self.start())
             .await
-            .map_err(|why| Failure::Refused(format!("the handler cannot start: {why}")))
+            .map_err(|why| Failure::Refused(format!("the handler cannot start: {why}{hint}")))
     }
 }
 
@@ -133,10 +157,17 @@ impl Handler for Processes {
         Box::pin(async move { self.take().await.map(|runtime| self.idle.lock().push(runtime)) })
     }
 
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        let idle = std::mem::take(&mut *self.idle.lock());
+        let all = join_all(idle.into_iter().map(|runtime| self.shut_down(runtime, "spindown")));
+        Box::pin(async move { drop(all.await) })
+    }
+
     fn call<'a>(&'a self, request_id: &'a str, event: Bytes) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
             let mut runtime = self.take().await.map_err(CallError::Unreachable)?;
-            let (clock, timeout, function_arn) = (self.host.clock(), self.timeout, &function_arn(&self.name));
+            let (clock, timeout, function_arn) =
+                (self.host.clock(), self.timeout, &self.environment.function_arn);
             let deadline_ms = clock.wall_ms() + timeout.as_millis() as i64;
             let result = tokio::select! {
                 biased;
@@ -145,6 +176,7 @@ impl Handler for Processes {
                     return Err(CallError::Failed(format!("the handler ended during the call ({status})")));
                 }
                 () = clock.sleep(timeout) => {
+                    self.shut_down(runtime, "timeout").await;
                     return Err(CallError::Failed(format!("the handler timed out after {timeout:?} (--call-timeout)")));
                 }
             };

@@ -86,6 +86,10 @@ struct Returned {
     offset: Option<i64>,
     #[serde(rename = "timestampType")]
     _timestamp_type: Option<IgnoredAny>,
+    #[serde(rename = "keySchemaMetadata")]
+    _key_schema: Option<IgnoredAny>,
+    #[serde(rename = "valueSchemaMetadata")]
+    _value_schema: Option<IgnoredAny>,
 }
 
 /// The error that a runtime reports. None if the body is something else.

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use web::{Listener, ListenerOptions};
 
 use super::event::RESPONSE_BYTES_MAX;
+use super::extensions::Extensions;
 use super::reply::error_in;
 use crate::background::Background;
 use crate::destinations::endpoint::one_line;
@@ -50,6 +51,7 @@ struct Shared {
     address: SocketAddr,
     state: Mutex<State>,
     has_changed: Notify,
+    extensions: Extensions,
 }
 
 #[derive(Default)]
@@ -64,9 +66,11 @@ struct State {
 }
 
 impl RuntimeApi {
-    pub(super) async fn start(host: &Host) -> std::io::Result<RuntimeApi> {
-        let listener = Listener::bind(host, "127.0.0.1:0", ListenerOptions::default()).await?;
+    pub(super) async fn start(host: &Host, extensions: Extensions) -> std::io::Result<RuntimeApi> {
+        let mut listener = Listener::bind(host, "127.0.0.1:0", ListenerOptions::default()).await?;
+        listener.capitalizes_headers = true;
         let shared = Arc::new(Shared {
+            extensions,
             address: listener.local_addr(),
             state: Mutex::default(),
             has_changed: Notify::new(),
@@ -80,6 +84,11 @@ impl RuntimeApi {
 
     pub(super) fn address(&self) -> SocketAddr {
         self.shared.address
+    }
+
+    pub(super) fn announce_shutdown(&self, reason: &str, deadline_ms: i64) {
+        let fields = || serde_json::json!({"shutdownReason": reason, "deadlineMs": deadline_ms});
+        self.shared.extensions.send("SHUTDOWN", fields);
     }
 
     /// Waits until the process requests an event, or reports that it cannot start.
@@ -99,6 +108,14 @@ impl RuntimeApi {
         let digits = request_id.replace('-', "");
         let trace_id =
             format!("Root=1-{:08x}-{};Parent={};Sampled=0", deadline_ms / 1000, &digits[8..], &digits[..16]);
+        self.shared.extensions.send("INVOKE", || {
+            serde_json::json!({
+                "deadlineMs": deadline_ms,
+                "requestId": request_id,
+                "invokedFunctionArn": function_arn,
+                "tracing": {"type": "X-Amzn-Trace-Id", "value": trace_id},
+            })
+        });
         // The runtimes for Python and Java crash without the content type.
         let response = Response::builder()
             .header("content-type", "application/json")
@@ -126,7 +143,7 @@ impl RuntimeApi {
     }
 }
 
-fn json(status: StatusCode, text: String) -> Response {
+pub(super) fn json(status: StatusCode, text: String) -> Response {
     (status, [("content-type", "application/json")], text).into_response()
 }
 
@@ -134,7 +151,7 @@ fn accepted() -> Response {
     json(StatusCode::ACCEPTED, r#"{"status":"OK"}"#.to_owned())
 }
 
-fn refusal(status: StatusCode, kind: &str, message: &str) -> Response {
+pub(super) fn refusal(status: StatusCode, kind: &str, message: &str) -> Response {
     json(status, serde_json::json!({"errorType": kind, "errorMessage": message}).to_string())
 }
 
@@ -177,6 +194,18 @@ impl Shared {
         if Shared::is_from_browser(&head.headers) {
             return refusal(StatusCode::FORBIDDEN, "Forbidden", "this port serves only the handler");
         }
+        match (&head.method, head.uri.path().strip_prefix("/2020-01-01/extension/")) {
+            (&Method::POST, Some("register")) => {
+                return self.extensions.register(&read_body(body).await.unwrap_or_default());
+            }
+            (&Method::GET, Some("event/next")) => return self.extensions.next(&head.headers).await,
+            (&Method::POST, Some("init/error" | "exit/error")) => {
+                let error = describe_error(&head.headers, &read_body(body).await.unwrap_or_default());
+                tracing::warn!(%error, "an extension of the handler has failed");
+                return accepted();
+            }
+            _ => {}
+        }
         let path = head.uri.path().strip_prefix("/2018-06-01/runtime/").unwrap_or_default();
         match (&head.method, &path.split('/').collect::<Vec<_>>()[..]) {
             (&Method::GET, ["invocation", "next"]) => self.next().await,
@@ -201,7 +230,7 @@ impl Shared {
             _ => refusal(
                 StatusCode::NOT_FOUND,
                 "NotFound",
-                "Weir serves only the Runtime API, without extensions",
+                "Weir serves only the Runtime API and the Extensions API",
             ),
         }
     }

@@ -145,7 +145,7 @@ impl Launch {
         let context = context(equipment, &stored.name, allowed, grant.as_ref().map(|(_, grant)| grant));
         let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {
             match function::is_url(&definition.to) {
-                true => Ok((transform, function::open(&definition, &context, &owner)?)),
+                true => Ok((transform, function::open(&definition, &context, &owner, &schemas)?)),
                 false => Ok((transform, crate::destinations::open(&definition, &context)?)),
             }
         });

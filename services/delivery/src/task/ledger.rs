@@ -155,7 +155,7 @@ pub(super) struct Metadata {
     pub(super) end: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stop: Option<Stop>,
-    /// `admin::groups::function_errors` reads it.
+    /// `admin::functions::stored` reads it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) function_error: Option<String>,
 }
@@ -165,13 +165,6 @@ pub(super) fn short_error(error: &TaskError) -> String {
     const BYTES_MAX: usize = 1500;
     let text = error.to_string();
     text[..text.floor_char_boundary(BYTES_MAX)].to_owned()
-}
-
-/// An offset of a function in a consumer group, with the reason why it does not advance.
-pub(super) fn position(offset: i64, function_error: Option<String>) -> CommittedOffset {
-    let metadata = function_error.is_some().then(|| Metadata { function_error, ..Metadata::default() });
-    let metadata = metadata.map(|it| serde_json::to_string(&it).expect("it has no maps"));
-    CommittedOffset { offset, leader_epoch: -1, metadata: metadata.unwrap_or_default().into() }
 }
 
 pub(super) fn digest(bytes: &[u8]) -> u64 {
@@ -215,6 +208,11 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// In an ordered topic, all partitions wait for a rejected record, because later changes may depend on it.
+    pub(super) fn waits(&self, partition: i32, input: &Input) -> bool {
+        self.stops.contains_key(&partition) || input.has_one_lane && !self.stops.is_empty()
+    }
+
     /// Keeps only the partitions that advance.
     pub(super) fn set_ends(&mut self, mut ends: BTreeMap<i32, i64>) {
         ends.retain(|partition, end| *end > self.offsets[partition]);

@@ -15,7 +15,7 @@ use super::feed::Hub;
 use super::ledger::short_reason;
 use super::runner::{Matched, Runner, STOPPED_RECORDS_MAX};
 use super::shared::Shared;
-use super::topics::{self, SELECTED_MAX, Selected};
+use super::topics::{self, Selected};
 use super::{Status, Step, TaskError, source};
 use crate::background::Background;
 
@@ -108,7 +108,9 @@ impl Topics {
         for (name, selected) in all {
             match self.by_name.get(&name) {
                 Some(topic) => topic.partitions.store(selected.partitions, Ordering::Relaxed),
-                None if self.by_name.len() == SELECTED_MAX => result = Err(topics::too_many()),
+                None if self.by_name.len() == topics::selected_max(&task.definition) => {
+                    result = Err(topics::too_many(&task.definition))
+                }
                 None => drop(self.by_name.insert(name.clone(), Topic::start(task, hub, &name, selected))),
             }
         }

@@ -14,8 +14,8 @@ use super::shared::Shared;
 use super::source::{Source, offsets_of_topics};
 use super::tables::{self, Part};
 use super::topics::{self, Selected};
-use super::{Task, TaskError, aggregates, reset};
-use crate::batch::{Batch, Decoded, Plan, Record};
+use super::{Task, TaskError, reset};
+use crate::batch::{Batch, Decoded, Decoder, Plan, Record};
 use crate::changes::{Change, Mode};
 use crate::destination::{Destination, Failure, Forecast, ForecastColumn};
 use crate::function::Function;
@@ -123,9 +123,7 @@ impl DryRun {
             let mut source = Source::new(kafka, &topic, topic_id, BYTES_MAX);
             source.assign_to_end(&starts).await?;
             let mut read = source.read_some(count / topics, BYTES_MAX / topics).await?;
-            if definition.unpacks_aggregates {
-                read.records = aggregates::unpack(read.records);
-            }
+            read.records = definition.unpacking.apply(read.records);
             read.records.truncate(count / topics);
             samples.push(Sample { topic, topic_id, starts, pending: Pending::new(read.records, read.ends) });
         }
@@ -136,7 +134,9 @@ impl DryRun {
         let shown_max = count / samples.len().max(1);
         for mut sample in samples {
             let outcomes = match self.destination.function() {
-                Some(function) => as_events(&function, &sample.pending.records).await?,
+                Some(function) => {
+                    Box::pin(self.try_events(&function.for_topic(&sample.topic), &sample)).await?
+                }
                 None => Box::pin(self.try_sample(&mut sample)).await?,
             };
             let topic = if self.task.definition.has_pattern() { sample.topic } else { String::new() };
@@ -163,7 +163,21 @@ impl DryRun {
         if let Some(transform) = &self.task.transform {
             transform.test().await?;
         }
+        let of = &self.task.definition;
+        if of.decoding.has_fixed_columns && !of.has_pattern() {
+            let decoder = self.task.decoding(&of.topic).decoder(&[]).await?;
+            decoder.declared_columns().map_err(|why| Failure::Refused(why.0))?;
+        }
         self.destination.test().await
+    }
+
+    async fn try_events(&mut self, function: &Function, sample: &Sample) -> Result<Outcomes, TaskError> {
+        let mut outcomes = Outcomes::new();
+        for record in &sample.pending.records {
+            function.filter_warning(record).into_iter().for_each(|text| self.note(text));
+            outcomes.insert((record.partition, record.offset, None), function.preview(record).await?);
+        }
+        Ok(outcomes)
     }
 
     async fn try_sample(&mut self, sample: &mut Sample) -> Result<Outcomes, TaskError> {
@@ -299,18 +313,4 @@ async fn transform(task: &Shared, pending: &mut Pending) -> Result<(), Failure> 
     let mut verdicts = verdicts.into_iter();
     pending.apply_verdicts(|_| verdicts.next().unwrap_or(Verdict::Unchanged));
     Ok(())
-}
-
-async fn as_events(function: &Function, records: &[Record]) -> Result<Outcomes, TaskError> {
-    let mut outcomes = Outcomes::new();
-    for record in records {
-        function.load_shards(record).await?;
-        let outcome = match function.check_size(record) {
-            _ if !function.is_wanted(record) => Outcome::Filtered,
-            Ok(()) => Outcome::Row(function.event(std::slice::from_ref(record))),
-            Err(reason) => Outcome::DeadLetter(reason.0),
-        };
-        outcomes.insert((record.partition, record.offset, None), outcome);
-    }
-    Ok(outcomes)
 }

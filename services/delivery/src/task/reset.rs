@@ -81,7 +81,7 @@ pub(super) fn check_topics(of: &Definition, selected: &BTreeMap<String, Selected
         Some(count) if count < of.tasks => {
             Err(TaskError::Stopped(format!("tasks is {}, but the topic has {count} partitions", of.tasks)))
         }
-        _ if selected.len() > topics::SELECTED_MAX => Err(topics::too_many()),
+        _ if selected.len() > topics::selected_max(of) => Err(topics::too_many(of)),
         _ => Ok(()),
     }
 }

@@ -105,7 +105,8 @@ impl Runner {
     ) -> Box<Runner> {
         let runner =
             Runner::new(task, Input::records(&task.definition, topic), Tables::new(task, topic, None));
-        Box::new(Runner { matched: Some(matched), status, ..runner })
+        let function = task.function.as_ref().map(|function| Arc::new(function.for_topic(topic)));
+        Box::new(Runner { matched: Some(matched), status, function, ..runner })
     }
 
     fn new(task: &Arc<Shared>, input: Input, tables: Tables) -> Runner {
@@ -154,8 +155,8 @@ impl Runner {
         }
         Box::pin(self.repeat_plan()).await?;
         let mut source = self.source();
-        if self.task.definition.unpacks_aggregates {
-            source.weigh = super::aggregates::weight;
+        if self.task.definition.unpacking.is_on() {
+            source.weigh_parts(self.task.definition.unpacking.clone());
         }
         loop {
             self.assign_partitions(&mut source);
@@ -169,7 +170,12 @@ impl Runner {
         next.drop_plan(&self.task.kafka);
         self.commit(next, &[]).await?;
         let topic = (Uuid(self.stored.header.topic_id), self.stored.offsets.len() as i32);
-        let mut source = Source::of_tracks(&self.task.kafka, &self.task.definition, topic, None);
+        let mut of_topic = self.task.definition.clone();
+        if self.input.is_matched {
+            of_topic.topic.clone_from(&self.input.topic);
+            of_topic.batch_bytes /= crate::function::TOPICS_MAX;
+        }
+        let mut source = Source::of_tracks(&self.task.kafka, &of_topic, topic, None);
         let (_never, stops) = watch::channel(false);
         self.check_at = self.now();
         Err(Tracks::new(self, function, &mut source, None).run(stops).await.expect_err("nothing stops it"))

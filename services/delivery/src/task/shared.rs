@@ -16,6 +16,7 @@ use crate::decoding::{Decoding, SchemaSource};
 use crate::definition::Definition;
 use crate::destination::Destination;
 use crate::destinations::Routes;
+use crate::function::Function;
 use crate::function::transform::Transform;
 
 /// How many tables a task writes at the same time.
@@ -37,6 +38,7 @@ pub(super) struct Shared {
     pub(super) broken: Broken,
     pub(super) memory: Memory,
     pub(super) routes: Option<Arc<Routes>>,
+    pub(super) function: Option<Arc<Function>>,
     /// None for appends.
     pub(super) changes: Option<Changes>,
     pub(super) open_tables: Arc<Semaphore>,
@@ -51,6 +53,7 @@ impl Shared {
         let shared = Shared {
             memory: Memory::new(&task.kafka.host, task.budget),
             routes: task.destination.routes(),
+            function: task.destination.function(),
             changes: task.definition.keyed_changes(),
             kafka: task.kafka,
             definition: task.definition,

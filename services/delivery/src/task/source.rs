@@ -15,6 +15,7 @@ use super::feed::{Feed, Tap};
 use super::topics::Selected;
 use crate::batch::Record;
 use crate::definition::Definition;
+use crate::unpacking::Unpacking;
 
 /// How long `read_some` waits without progress.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -116,7 +117,7 @@ pub(super) struct Source {
     /// Since when an open transaction holds back the records of a partition, in milliseconds.
     blocked: BTreeMap<i32, i64>,
     /// The size with which a record counts for a batch.
-    pub(super) weigh: fn(&Record) -> usize,
+    pub(super) weigh: Box<dyn Fn(&Record) -> usize + Send + Sync>,
 }
 
 pub(super) fn options(batch_bytes: usize) -> ConsumerOptions {
@@ -188,8 +189,16 @@ impl Source {
             polled_at: Instant::default(),
             failing: BTreeMap::new(),
             blocked: BTreeMap::new(),
-            weigh: size_bytes,
+            weigh: Box::new(size_bytes),
         }
+    }
+
+    /// Counts each record with its size after unpacking.
+    pub(super) fn weigh_parts(&mut self, unpacking: Unpacking) {
+        self.weigh = Box::new(move |record| {
+            let parts = unpacking.parts_of(record).unwrap_or_default();
+            size_bytes(record).max(parts.iter().map(size_bytes).sum())
+        });
     }
 
     pub(super) fn assign(&mut self, partition: i32, offset: i64, limit: Option<i64>) {

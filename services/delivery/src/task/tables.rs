@@ -46,8 +46,11 @@ pub(super) struct Tables {
     open: BTreeMap<Fields, Table>,
 }
 
-/// For a task with routes.
+/// For a task with routes or a function.
 pub(super) fn open(task: &Shared, topic: &str, fields: &[String]) -> Result<Box<dyn Destination>, Failure> {
+    if let Some(function) = &task.function {
+        return Ok(function.for_topic(topic).into_destination());
+    }
     let routes = task.routes.as_ref().expect("the only destination stays open");
     routes.open(topic, fields).map_err(|why| Failure::Refused(why.to_string()))
 }
@@ -86,6 +89,16 @@ impl Tables {
             return table.destination.write_errors(plan, errors).await;
         }
         open(&self.task, &self.task.definition.topic, &[])?.write_errors(plan, errors).await
+    }
+
+    /// See `Destination::backup`. All tables have the same one.
+    pub(super) async fn write_backup(&mut self, batch: &Batch) -> Result<(), Failure> {
+        let destination = match self.open.values_mut().next() {
+            Some(table) => &mut table.destination,
+            None => &mut open(&self.task, &self.task.definition.topic, &[])?,
+        };
+        let Some(backup) = destination.backup() else { return Ok(()) };
+        backup.write(batch).await.map(drop)
     }
 
     /// See `Destination::check`. It is for a topic with one table.
@@ -134,6 +147,11 @@ async fn write_part(
         Some(name) => TaskError::from(failure).after(&format!("table {name}")).into(),
         None => failure,
     });
+    if result.is_ok()
+        && let Some(place) = table.destination.written_place().or_else(label)
+    {
+        task.status.send_modify(|status| status.written_place = Some(place));
+    }
     table.idle_rounds = 0;
     table.check_error = None;
     if !fields.is_empty() && table.permit.is_none() {

@@ -11,6 +11,8 @@ use wire::Operation;
 use wire::client::ClusterError;
 
 use super::TaskError;
+use crate::definition::Definition;
+use crate::function;
 
 /// The cluster's default may be `compact`, which rejects records without a key.
 pub(crate) const OF_DEAD_LETTERS: [(&str, &str); 1] = [("cleanup.policy", "delete")];
@@ -38,7 +40,9 @@ pub(super) async fn find(kafka: &Connections, name: &str) -> Result<Option<(Uuid
 }
 
 /// How many topics a pattern may select.
-pub(super) const SELECTED_MAX: usize = 2000;
+pub(super) fn selected_max(of: &Definition) -> usize {
+    if function::is_url(&of.to) { function::TOPICS_MAX } else { 2000 }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Selected {
@@ -80,9 +84,10 @@ pub(super) fn unreadable(name: &str) -> TaskError {
     TaskError::Stopped(format!("the owner lacks Read on the topic {name}; grant it, or change topic.pattern"))
 }
 
-pub(super) fn too_many() -> TaskError {
+pub(super) fn too_many(of: &Definition) -> TaskError {
     TaskError::Stopped(format!(
-        "topic.pattern matches more than {SELECTED_MAX} topics; divide them among deliveries"
+        "topic.pattern matches more than {} topics; divide them among deliveries",
+        selected_max(of)
     ))
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
 use tests::kafka::OldKafka;
 use tests::process::{free_port, runtimes};
 
@@ -46,6 +47,11 @@ fn copies_with_an_output_work_against_kafka_2_1() {
     plain.stop();
     rig.produce(0, &["new"]);
     assert_eq!(rig.run("--group plain").await_seen(1), ["new"]);
+    rig.produce(0, &["fail"]);
+    let _failing = rig.run("--group both --topic out");
+    for command in ["group lag both --why", "group describe both", "function list"] {
+        rig.await_text(command, "t-0: the batch at offset 0 has failed: ValueError");
+    }
 }
 
 #[test]
@@ -57,7 +63,7 @@ fn latest_applies_only_once_and_never_to_an_added_partition() {
         function.await_lines("joining the group", 1);
         function.stop();
         rig.cli.run("topic alter t --partitions 3").out();
-        rig.cli.await_rows("topic offsets t", &["partition"], &serde_json::json!([[0], [1], [2]]));
+        rig.cli.await_rows("topic offsets t", &["partition"], &json!([[0], [1], [2]]));
         (0..3).for_each(|partition| rig.produce(partition, &["new"]));
         assert_eq!(rig.run(options).await_seen(3), ["new"; 3]);
     }
@@ -102,4 +108,38 @@ fn an_idle_function_reads_a_recreated_topic_from_its_start() {
     rig.cli.create("t", 1);
     rig.produce(0, &["first"]);
     assert_eq!([plain.await_seen(1), shared.await_seen(1)], [["first"]; 2]);
+}
+
+#[test]
+fn a_record_that_stops_bring_to_the_delivery_limit_becomes_a_dead_letter() {
+    let Some(rig) = Rig::start(&["group.share.delivery.count.limit=3"]) else { return };
+    rig.produce(0, &["fail"]);
+    for _ in 0..2 {
+        let mut function = rig.run("--share");
+        function.await_lines("a batch has failed", 1);
+        function.stop();
+    }
+    let _function = rig.run("--share");
+    assert_eq!(rig.await_values("f.dead-letters", 1), ["fail"]);
+}
+
+#[test]
+fn a_function_reads_several_topics_and_is_listed_with_its_calls_and_its_last_error() {
+    for option in ["", "--share"] {
+        let Some(rig) = Rig::start(&[]) else { return };
+        rig.produce(0, &["fail once"]);
+        rig.produce(1, &["a"]);
+        rig.cli.run("produce out -v b").out();
+        rig.cli.run("consume t --group other --from earliest --max 1").out();
+        assert_eq!(rig.run(&format!("--dry-run {option}")).exit_code(), Some(0));
+        let mut function = rig.run(&format!("--topic out --group g {option}"));
+        assert_eq!(sorted(function.await_seen(3)), ["a", "b", "fail once"]);
+        let expected = json!([["f", ["out", "t"], "running", 1, 0]]);
+        rig.cli.await_rows("function list", &["function", "topics", "state", "copies", "lag"], &expected);
+        function.stop();
+        let columns = ["state", "calls", "failed_calls", "records"];
+        rig.cli.await_rows("function list", &columns, &json!([["stopped", 4, 1, 3]]));
+        rig.await_text("function describe f", "ValueError: <b>cannot</b> process it");
+        rig.cli.assert_fails("function describe other", "was not found");
+    }
 }

@@ -6,10 +6,10 @@ use tests::wait::LONG_WAIT;
 use super::{Program, Rig};
 use crate::support::{Lake, produce};
 
-const LOOPBACK: &str = "weir.delivery.allowed.destinations=loopback";
+pub(super) const LOOPBACK: &str = "weir.delivery.allowed.destinations=loopback";
 
 /// Also returns the URL.
-fn serve(rig: &Rig, handler: &str, name: &str) -> (Program, String) {
+pub(super) fn serve(rig: &Rig, handler: &str, name: &str) -> (Program, String) {
     let (port, mut command) = (free_port(), runtimes::script());
     command.args(["handler", "invoke", handler, &port.to_string()]);
     let server = rig.spawn(command);
@@ -114,4 +114,27 @@ fn a_transform_changes_drops_and_rejects_records_also_if_they_outgrow_the_batch(
     rig.touch("fail");
     rig.cli.run("delivery resend d").out();
     await_all_but(&[2]);
+}
+
+#[test]
+fn a_mapping_reads_the_topics_of_a_pattern_and_counts_its_calls() {
+    let Some(rig) = Rig::start(&[LOOPBACK]) else { return };
+    let (server, url) = serve(&rig, "scripted", "function");
+    rig.produce(0, &["a"]);
+    rig.cli.run("produce out -v fail").out();
+    let create =
+        format!("delivery create d --topic-pattern t|out --from earliest --to {url} --set retries=0");
+    rig.cli.assert_fails(&format!("{create} --set on.failure=kafka://out"), "must differ from topic");
+    rig.await_text(&format!("{create} --dry-run"), "out-");
+    rig.cli.run(&create).out();
+    let expected = serde_json::json!([["mapping", "running", 2, 1, 1, 0]]);
+    rig.cli.await_rows(
+        "function list",
+        &["kind", "state", "calls", "failed_calls", "given_up", "lag"],
+        &expected,
+    );
+    rig.await_text("function describe d", "ValueError");
+    rig.touch("fail");
+    rig.cli.run("delivery resend d").out();
+    assert_eq!(server.await_seen(2), ["a", "fail"]);
 }

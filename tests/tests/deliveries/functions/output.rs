@@ -88,3 +88,25 @@ fn a_missing_permission_for_transactions_ends_the_command() {
     assert_eq!(function.exit_code(), Some(1));
     function.await_lines(r#"transactional id "f/t/"#, 1);
 }
+
+#[test]
+fn only_the_record_whose_result_the_topic_rejects_is_given_up() {
+    let large = format!("k={}", "x".repeat(200_000));
+    for (setting, bad, option) in [
+        ("max.message.bytes=100000", large.as_str(), ""),
+        ("cleanup.policy=compact", "keyless", ""),
+        ("max.message.bytes=100000", large.as_str(), "--share"),
+    ] {
+        let Some(rig) = Rig::start(&[]) else { return };
+        rig.cli.run(&format!("config set topic out {setting}")).out();
+        ["k=a", bad, "k=b"].into_iter().for_each(|value| rig.produce(0, &[value]));
+        let _function = rig.run(&format!("--output-topic out --bisect --retries 1 {option}"));
+        rig.await_offsets("f", [3, 0]);
+        let mut results = sorted(rig.await_values("out", 2));
+        if option == "--share" {
+            results.dedup();
+        }
+        assert_eq!(results, ["a", "b"]);
+        assert_eq!(rig.await_values("f.dead-letters", 1), [bad.trim_start_matches("k=")]);
+    }
+}

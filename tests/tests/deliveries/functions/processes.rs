@@ -93,3 +93,52 @@ fn a_web_page_cannot_take_an_event() {
         assert_eq!(&status, b"HTTP/1.1 403");
     }
 }
+
+#[test]
+fn a_handler_finds_lambdas_variables_time_zone_and_header_names() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    rig.produce(0, &["a"]);
+    let given = "arn:aws:lambda:eu-north-1:111122223333:function:g";
+    for (options, expected) in [
+        (String::new(), "arn:aws:lambda:eu-west-1:000000000000:function:f +0000 eu-west-1".to_owned()),
+        (format!("--group g --function-arn {given} --env TZ=CET-1"), format!("{given} +0100 eu-north-1")),
+    ] {
+        let mut command = rig.command(&options, "python environment");
+        command.env("TZ", "JST-9").env("AWS_REGION", "eu-west-1").env_remove("AWS_DEFAULT_REGION");
+        assert_eq!(rig.spawn(command).await_seen(1), [format!("{expected} environment")]);
+    }
+}
+
+#[test]
+fn each_process_has_its_own_tmp_unless_the_command_warns() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    rig.produce(0, &["a"]);
+    rig.produce(1, &["b"]);
+    let function = rig.run_with("", "python scratch");
+    function.await_lines("WAITING ", 2);
+    rig.touch("wait");
+    let mut probe = std::process::Command::new("unshare");
+    probe.args(["--map-root-user", "--mount", "mount", "-t", "tmpfs", "tmpfs", "/tmp"]);
+    if probe.output().is_ok_and(|it| it.status.success()) || !function.log().contains("--concurrency 1") {
+        assert_eq!(super::sorted(function.await_seen(2)), ["a", "b"]);
+    }
+}
+
+#[test]
+fn a_handler_below_tmp_starts_and_gets_time_to_flush_behind_a_wrapper() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    let code = tempfile::tempdir_in("/tmp").unwrap();
+    let path = code.path().join("bootstrap");
+    let script = "trap 'sleep 0.1; echo FLUSHED; exit' TERM\n\
+        curl -s http://$AWS_LAMBDA_RUNTIME_API/2018-06-01/runtime/invocation/next & wait";
+    std::fs::write(&path, script).unwrap();
+    for directory in [code.path(), "/tmp".as_ref(), "/".as_ref()] {
+        let name = if directory.starts_with("/tmp") { path.strip_prefix(directory).unwrap() } else { &path };
+        let mut command = rig.cli.command("function run f --topic t");
+        command.current_dir(directory).args(["--", "sh", "-c", &format!("sh {}; true", name.display())]);
+        let mut function = rig.spawn(command);
+        function.await_lines("partitions were assigned", 1);
+        function.stop();
+        assert!(function.log().contains("FLUSHED"));
+    }
+}

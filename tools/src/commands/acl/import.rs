@@ -1,4 +1,4 @@
-//! `weir acl import`: converts IAM policies for Amazon MSK to ACLs.
+//! `weir acl import`: converts IAM policies for MSK, Kinesis and Firehose to ACLs.
 
 use std::path::PathBuf;
 
@@ -8,16 +8,21 @@ use admin::pasted;
 use metadata::acls::{Authorizer, WILDCARD};
 use protocol::access::Permission;
 
+use self::boundaries::Topics;
 use crate::output::{Output, printable};
 
 mod arn;
+mod boundaries;
 mod conversion;
 mod policy;
+mod principals;
+mod streams;
 
 pub(super) async fn run(
     client: &Client,
     files: &[PathBuf],
     principal: &str,
+    iam_principal: Option<&str>,
     cluster: Option<&str>,
     execute: bool,
 ) -> Result<Output, String> {
@@ -29,11 +34,21 @@ pub(super) async fn run(
     for file in files {
         statements.extend(policy::read(file)?);
     }
-    let conversion = conversion::convert(&statements, cluster.map(pasted::name))?;
+    let mut notes = principals::select(&mut statements, iam_principal.map(pasted::name))?;
+    let mut conversion = conversion::convert(&statements, cluster.map(pasted::name))?;
+    let mut topics = Topics::default();
+    if boundaries::depend_on_topics(&conversion) {
+        match Box::pin(Topics::read(client)).await {
+            Ok(found) => topics = found,
+            Err(why) if execute => return Err(why.into()),
+            Err(why) => notes.push(format!("the ACLs for existing streams and topics are not shown: {why}")),
+        }
+    }
+    boundaries::apply(&mut conversion, &statements, &topics);
     let [denied, allowed] =
         [Permission::Deny, Permission::Allow].map(|kind| conversion.acls(kind, &principal));
     let mut output = super::shown(denied.iter().chain(&allowed).cloned());
-    conversion.notes.iter().for_each(|note| output.note(printable(note)));
+    notes.iter().chain(&conversion.notes).for_each(|note| output.note(printable(note)));
     if output.is_empty() {
         output.failure("nothing was imported, because no statement results in an ACL");
     } else if execute {

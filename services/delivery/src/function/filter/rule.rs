@@ -2,9 +2,11 @@
 
 use std::cmp::Ordering;
 
+use metadata::acls::HostPattern;
 use serde_json::{Number, Value};
 
 use super::FilterError;
+use super::wildcard::Wildcard;
 
 type Comparison = (fn(Ordering) -> bool, Number);
 
@@ -17,6 +19,8 @@ pub(super) enum Rule {
         part: String,
         ignores_case: bool,
     },
+    Wildcard(Wildcard),
+    Network(HostPattern),
     Numeric(Vec<Comparison>),
     AnythingBut(Vec<Rule>),
     Exists(bool),
@@ -39,6 +43,7 @@ fn literal(json: &Value) -> Option<Rule> {
 fn text(name: &str, operand: &Value) -> Option<Rule> {
     const IGNORE_CASE: &str = "equals-ignore-case";
     let test: fn(&str, &str) -> bool = match name {
+        "wildcard" => return Wildcard::parse(operand.as_str()?).map(Rule::Wildcard),
         "prefix" => |text, part| text.starts_with(part),
         "suffix" => |text, part| text.ends_with(part),
         IGNORE_CASE => |text, part| text == part,
@@ -80,6 +85,9 @@ impl Rule {
         let rule = match operator(json) {
             None => literal(json),
             Some(("exists", operand)) => operand.as_bool().map(Rule::Exists),
+            Some(("cidr", Value::String(text))) if text.contains('/') => {
+                Some(HostPattern::parse(text)).filter(|it| *it != HostPattern::Nowhere).map(Rule::Network)
+            }
             Some(("numeric", Value::Array(pairs))) if !pairs.is_empty() => {
                 pairs.chunks(2).map(comparison).collect::<Option<_>>().map(Rule::Numeric)
             }
@@ -107,6 +115,10 @@ impl Rule {
                 test(&text.to_lowercase(), part)
             }
             (Rule::Text { test, part, .. }, Some(Value::String(text))) => test(text, part),
+            (Rule::Wildcard(wildcard), Some(Value::String(text))) => wildcard.matches(text),
+            (Rule::Network(network), Some(Value::String(text))) => {
+                text.parse().is_ok_and(|it| network.holds(it))
+            }
             (Rule::Numeric(all), Some(Value::Number(number))) => {
                 all.iter().all(|(test, limit)| compare(number, limit).is_some_and(test))
             }

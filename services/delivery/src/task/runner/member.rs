@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admin::functions::stored::Entry;
 use client::consumer::commit_before_joining;
 use protocol::{Str, Uuid};
 use tokio::sync::watch;
@@ -12,7 +13,6 @@ use super::Runner;
 use super::tracks::Tracks;
 use crate::function::Function;
 use crate::function::pass::until_stopped;
-use crate::task::ledger::position;
 use crate::task::source::{Source, offsets_at};
 use crate::task::{TaskError, describe};
 
@@ -87,7 +87,7 @@ impl Runner {
         if is_new && from == LATEST {
             let positions = offsets
                 .iter()
-                .map(|(index, offset)| ((topic.clone(), *index), position(*offset, None)))
+                .map(|(index, offset)| ((topic.clone(), *index), Entry::default().with_offset(*offset)))
                 .collect();
             // It fails if the group has members. Each of them then commits the start of the partitions that it gets.
             let _ = commit_before_joining(kafka, &group, topic_id, &positions).await;

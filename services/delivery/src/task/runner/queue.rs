@@ -1,25 +1,31 @@
 //! Runs a function as a member of a share group. Batches have no order, so any number of them can be of one partition.
 //!
 //! **Invariant:** a record is accepted only when it is finished. Until then its lock is renewed, so that retries do not
-//! count towards the group's delivery limit, at which the broker would discard the record.
+//! count towards the group's delivery limit, at which the broker would discard the record. Stops and rebalances do
+//! count, so the last delivery only stores the record as a failure.
+
+mod delivery_limit;
+mod report;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::groups::function_errors::{entry_for_share, group_for_share};
-use client::consumer::{Acknowledgement, AcquiredRecords, ShareConsumer, SharePoll, commit_before_joining};
+use admin::functions::stored::Activity;
+use client::consumer::{Acknowledgement, AcquiredRecords, ShareConsumer, SharePoll};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use host::Instant;
 use tokio::sync::watch;
 use wire::client::NamedPartition;
 
+use self::delivery_limit::DeliveryLimit;
+use self::report::Report;
 use super::Runner;
 use crate::background::Background;
 use crate::batch::Record;
 use crate::function::Function;
-use crate::function::pass::{Outcome, Pass, Stopped, take_batches};
+use crate::function::pass::{Mode, Outcome, Pass, Stopped, take_batches};
 use crate::task::{TaskError, ledger};
 
 /// How often a member that cannot take more records checks its locks and its passes.
@@ -43,7 +49,10 @@ struct Queue {
     last_serial: u64,
     work: FuturesUnordered<Background<(u64, Result<Outcome, Stopped>)>>,
     renewed_at: Instant,
-    /// The last report of the failing batches, with its time.
+    limit: DeliveryLimit,
+    /// The records since the last report.
+    unreported: Activity,
+    /// The last report, with its time.
     report: Option<(Instant, Background<()>)>,
 }
 
@@ -59,12 +68,25 @@ impl Runner {
             &self.input.group,
             &[self.input.topic.as_str().into()],
         );
-        let (held, work, renewed_at) = (BTreeMap::new(), FuturesUnordered::new(), self.now());
-        let mut queue =
-            Queue { runner: self, function, consumer, held, last_serial: 0, work, renewed_at, report: None };
+        let mut queue = Queue {
+            renewed_at: self.now(),
+            runner: self,
+            function,
+            consumer,
+            held: BTreeMap::new(),
+            last_serial: 0,
+            work: FuturesUnordered::new(),
+            limit: DeliveryLimit::default(),
+            unreported: Activity::default(),
+            report: None,
+        };
         queue.consumer.skips_leaderless = true;
         let result = queue.run(stops).await;
+        queue.start_report();
         queue.consumer.close().await;
+        if let Some((_, report)) = queue.report {
+            let _ = queue.runner.task.kafka.host.clock().timeout(REPORT_INTERVAL, report).await;
+        }
         result
     }
 }
@@ -100,7 +122,13 @@ impl Queue {
             done.into_iter().flatten().for_each(|done| self.finish(done));
         } else {
             match Box::pin(self.consumer.poll(self.function.mapping.batch_size)).await? {
-                SharePoll::Records(acquired) => acquired.into_iter().for_each(|records| self.start(records)),
+                SharePoll::Records(acquired) => {
+                    let counts = acquired.iter().flat_map(|it| &it.records).map(|it| it.delivery_count);
+                    if counts.max() > Some(1) {
+                        Box::pin(self.limit.refresh(&self.function.client, &self.runner.input.group)).await;
+                    }
+                    acquired.into_iter().for_each(|records| self.start(records));
+                }
                 // The consumer has released its records.
                 SharePoll::NotReady => self.stop_passes(),
                 SharePoll::Empty => {}
@@ -110,7 +138,9 @@ impl Queue {
             self.finish(done);
         }
         self.accept_finished();
-        self.report_errors();
+        if self.report.as_ref().is_none_or(|(at, _)| self.runner.now() >= *at + REPORT_INTERVAL) {
+            self.start_report();
+        }
         self.consumer.commit().await?;
         if self.consumer.lock_duration().is_some_and(|lock| self.runner.now() >= self.renewed_at + lock / 4) {
             self.renewed_at = self.runner.now();
@@ -119,26 +149,25 @@ impl Queue {
         Ok(())
     }
 
-    /// Stores the error of the oldest failing batch of each partition, for `weir group lag --why`.
-    fn report_errors(&mut self) {
-        let (now, mut errors) = (self.runner.now(), BTreeMap::new());
-        if self.report.as_ref().is_some_and(|(at, _)| now < *at + REPORT_INTERVAL) {
-            return;
-        }
+    /// Stores the counts, and the error of the oldest failing batch of each partition.
+    fn start_report(&mut self) {
+        let Some(&topic_id) = self.consumer.assignment().values().next() else { return };
+        let mut errors = BTreeMap::new();
         for Held { pass, partition, .. } in self.held.values().rev() {
             if let Some((error, (offset, _))) = pass.error().zip(pass.unfinished()) {
-                errors.insert(partition.clone(), entry_for_share(offset, &ledger::short_error(&error)));
+                errors.insert(partition.1, (offset, ledger::short_error(&error)));
             }
         }
-        let Some(&topic_id) = self.consumer.assignment().values().next().filter(|_| !errors.is_empty())
-        else {
+        let mut activity = std::mem::take(&mut self.unreported).plus(self.function.take_activity());
+        if self.report.is_some() && errors.is_empty() && activity == Activity::default() {
             return;
-        };
-        let (kafka, group) = (self.runner.task.kafka.clone(), group_for_share(&self.runner.input.group));
+        }
+        activity.name.clone_from(&self.runner.task.definition.name);
+        let kafka = &self.runner.task.kafka;
+        let store = Report { topic_id, errors, activity }.store(kafka.clone(), self.runner.input.clone());
         // If the user lacks the permission, the log still has the errors.
-        let commit = async move { drop(commit_before_joining(&kafka, &group, topic_id, &errors).await) };
-        self.report =
-            Some((now, Background::spawn(&self.runner.task.kafka.host, "function errors", Box::pin(commit))));
+        let work = Background::spawn(&kafka.host, "function report", Box::pin(store.map(drop)));
+        self.report = Some((self.runner.now(), work));
     }
 
     fn stop_passes(&self) {
@@ -147,18 +176,28 @@ impl Queue {
 
     fn start(&mut self, AcquiredRecords { partition, records }: AcquiredRecords) {
         let mut wanted = VecDeque::new();
+        let mut last = VecDeque::new();
         for acquired in records {
             let record = Record::new(partition.1, acquired.record, acquired.timestamp_type, |field| field);
-            match self.function.is_wanted(&record) {
-                true => wanted.push_back(record),
-                false => drop(self.consumer.acknowledge(&partition, record.offset, Acknowledgement::Accept)),
+            if !self.function.is_wanted(&record) {
+                self.consumer.acknowledge(&partition, record.offset, Acknowledgement::Accept);
+                self.unreported.records += 1;
+            } else if acquired.delivery_count >= self.limit.count() {
+                last.push_back(record);
+            } else {
+                wanted.push_back(record);
             }
         }
+        self.start_passes(&partition, last, &Mode::LastDelivery(self.limit.count()));
+        self.start_passes(&partition, wanted, &Mode::Usual);
+    }
+
+    fn start_passes(&mut self, partition: &NamedPartition, mut wanted: VecDeque<Record>, mode: &Mode) {
         wanted.make_contiguous().sort_unstable_by_key(|record| record.offset);
         while !wanted.is_empty() {
             let batches = take_batches(&mut wanted, &self.function.mapping);
             let offsets = batches.iter().flatten().map(|record| record.offset).collect();
-            let ((pass, work), serial) = (Pass::new(&self.function, batches), self.last_serial + 1);
+            let ((pass, work), serial) = (Pass::new(&self.function, batches, mode), self.last_serial + 1);
             self.last_serial = serial;
             self.held.insert(serial, Held { pass, partition: partition.clone(), offsets });
             let work = Box::pin(async move { (serial, work.await) });
@@ -179,6 +218,8 @@ impl Queue {
         self.accept_finished();
         self.held.remove(&serial);
         if let Ok(Outcome { records, given_up, .. }) = result {
+            self.unreported.records += records as u64;
+            self.unreported.given_up += given_up as u64;
             self.runner.note_delivered(records, given_up);
         }
     }

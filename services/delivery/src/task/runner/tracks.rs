@@ -28,7 +28,7 @@ use super::{CHECK_INTERVAL, RETRY_WAIT_MIN, Runner};
 use crate::background::Background;
 use crate::function::Function;
 use crate::function::event::RECORDS_BYTES_MAX;
-use crate::function::pass::{Outcome, Pass, Stopped, until_stopped};
+use crate::function::pass::{Mode, Outcome, Pass, Stopped, until_stopped};
 use crate::task::source::{Collected, Source};
 use crate::task::{Step, TaskError};
 
@@ -61,6 +61,8 @@ pub(super) struct Tracks<'a> {
     cluster_error: Option<TaskError>,
     /// The finished and the given up records that the status does not have yet.
     counts: (usize, usize),
+    /// See `Activity::run`.
+    run: u32,
 }
 
 impl<'a> Tracks<'a> {
@@ -72,6 +74,7 @@ impl<'a> Tracks<'a> {
     ) -> Tracks<'a> {
         let (tracks, work, commit_at) = (BTreeMap::new(), FuturesUnordered::new(), runner.now());
         Tracks {
+            run: runner.task.kafka.host.entropy().u64() as u32,
             runner,
             function,
             source,
@@ -173,12 +176,15 @@ impl<'a> Tracks<'a> {
         let is_urgent = |track: &Track| track.has_full_output() || track.is_stopping && !track.is_running();
         let mut wake_at = self.start_passes();
         if self.runner.now() >= self.commit_at || self.tracks.values().any(is_urgent) {
+            // A group stores the counts with its offsets. A worker takes them as a sign that the commit has ended.
+            let mut has_finished_records = self.starts.is_some() && self.report_counts();
             if self.commit().await? {
                 self.commit_at = self.runner.now() + self.commit_interval();
                 wake_at = self.start_passes();
             }
             self.release_stopped();
-            self.report();
+            has_finished_records |= self.report_counts();
+            self.report(has_finished_records);
         }
         let now = self.runner.now();
         if now < self.commit_at {
@@ -194,9 +200,14 @@ impl<'a> Tracks<'a> {
         self.tracks.values().map(Track::bytes).sum()
     }
 
+    /// The topics of a pattern divide the memory of their task.
+    fn part_of(&self, bytes: usize) -> usize {
+        bytes / self.runner.task.status.borrow().topics.len().max(1)
+    }
+
     /// The limit of a queue. Half of `batch.bytes` is divided evenly, so that blocked tracks cannot use up the memory.
     fn queue_bytes_max(&self) -> usize {
-        let half = self.runner.task.definition.batch_bytes / 2;
+        let half = self.part_of(self.runner.task.definition.batch_bytes) / 2;
         let share = if self.bytes() < half { half } else { half / self.tracks.len() };
         share.clamp(1, RECORDS_BYTES_MAX / 4 * 3 * self.function.mapping.parallel)
     }
@@ -205,15 +216,22 @@ impl<'a> Tracks<'a> {
     fn start_passes(&mut self) -> Instant {
         let (now, bytes_max, mapping) = (self.runner.now(), self.queue_bytes_max(), &self.function.mapping);
         let (mut wake_at, mut passes, mut closed) = (self.runner.check_at, Vec::new(), Vec::new());
-        let has_room = self.bytes() < self.runner.task.definition.batch_bytes + EXCESS_BYTES_MAX;
+        let has_room =
+            self.bytes() < self.part_of(self.runner.task.definition.batch_bytes + EXCESS_BYTES_MAX);
+        let input = &self.runner.input;
         for (partition, track) in &mut self.tracks {
             if !has_room {
                 track.park_if_waiting();
             }
+            let refused_end = track.refused_end;
             match track.due_at(mapping, bytes_max) {
                 Some(due_at) if due_at > now => wake_at = wake_at.min(due_at),
                 Some(_) => track.start_pass(mapping, |batches| {
-                    let (pass, work) = Pass::new(&self.function, batches);
+                    let mode = match batches.iter().any(|batch| batch[0].offset < refused_end) {
+                        true => Mode::TryOutput(transactions::id_of(&input.group, &input.topic, *partition)),
+                        false => Mode::Usual,
+                    };
+                    let (pass, work) = Pass::new(&self.function, batches, &mode);
                     passes.push((*partition, work));
                     pass
                 }),
@@ -276,9 +294,10 @@ fn indexes(partitions: &[NamedPartition]) -> Vec<i32> {
 impl Tracks<'_> {
     fn apply_event(&mut self, event: Event) {
         let function = &self.runner.task.definition.name;
+        let topic = &self.runner.input.topic;
         match event {
             Event::Assigned(partitions) => {
-                tracing::info!(function, partitions = ?indexes(&partitions), "partitions were assigned");
+                tracing::info!(function, topic, partitions = ?indexes(&partitions), "partitions were assigned");
                 for partition in partitions {
                     let offset =
                         self.source.consumer().position(&partition).unwrap_or(self.start_of(partition.1));
@@ -287,7 +306,7 @@ impl Tracks<'_> {
                 }
             }
             Event::Revoked(partitions) => {
-                tracing::info!(function, partitions = ?indexes(&partitions), "partitions were revoked");
+                tracing::info!(function, topic, partitions = ?indexes(&partitions), "partitions were revoked");
                 partitions.iter().for_each(|(_, index)| stop(self.track(*index)));
                 self.source.consumer().keep_revoked(true);
             }
@@ -364,13 +383,17 @@ impl Tracks<'_> {
                     track.commit_error = None;
                     track.backoff.reset();
                 }
-                (track.committer, track.committed) = (Committer::Ready(transactions), Some(mark));
+                track.committer = Committer::Ready(transactions);
+                track.committed = Some(mark);
             }
             Done::Failed(error) => {
                 let (function, text) = (&self.runner.task.definition.name, error.to_string());
                 tracing::warn!(function, partition, error = ?text, "cannot commit the output; continuing at the committed offset");
-                (track.committer, track.commit_error) =
-                    (Committer::Closed, Some(error.after("cannot commit the output")));
+                if matches!(error, TaskError::Stopped(_) | TaskError::TooLarge(_)) {
+                    track.refused_end = track.refused_end.max(track.mark().offset);
+                }
+                track.committer = Committer::Closed;
+                track.commit_error = Some(error.after("cannot commit the output"));
                 if track.is_stopping {
                     self.cluster_error.clone_from(&track.commit_error);
                 }
@@ -387,20 +410,32 @@ impl Tracks<'_> {
         self.cluster_error = error;
     }
 
-    fn report(&mut self) {
+    /// Returns whether records were finished.
+    fn report_counts(&mut self) -> bool {
+        let (records, given_up) = std::mem::take(&mut self.counts);
+        let activity = self.function.take_activity();
+        let now_ms = self.runner.task.kafka.host.clock().wall_ms();
+        self.runner.task.status.send_modify(|status| {
+            status.count(records, given_up, now_ms);
+            status.calls += activity.calls;
+            status.failed_calls += activity.failed_calls;
+            status.last_call_error = activity.last_error.or(status.last_call_error.take());
+        });
+        records > 0
+    }
+
+    fn report(&mut self, has_finished_records: bool) {
         let of_track =
             |(index, track): (&i32, &Track)| Some(track.error()?.after(&format!("partition {index}")));
         let error =
             self.tracks.iter().find_map(of_track).or(self.source.error()).or(self.cluster_error.clone());
-        let (records, given_up) = std::mem::take(&mut self.counts);
-        if records > 0 {
+        if has_finished_records {
             self.runner.backoff.reset();
         }
-        self.runner.task.status.send_modify(|status| {
-            status.step = if self.work.is_empty() && records == 0 { Step::Reading } else { Step::Writing };
+        self.runner.status.send_modify(|status| {
+            status.step =
+                if self.work.is_empty() && !has_finished_records { Step::Reading } else { Step::Writing };
             status.error = error;
-            status.records += records as u64;
-            status.dead_letters += given_up as u64;
             status.oldest_undelivered_ms =
                 self.tracks.values().filter_map(Track::oldest_ms).chain(self.source.blocked_since_ms()).min();
         });

@@ -30,7 +30,7 @@ impl Runner {
             let (verdicts, count) = self.transform(&pending.records).await?;
             let staged = Box::pin(self.stage(&staging, &verdicts)).await?;
             self.write_verdicts(pending.take_first(count), verdicts, staged).await?;
-            pending.keep_open(&self.stored);
+            pending.keep_open(&self.stored, &self.input);
         }
         Ok(())
     }

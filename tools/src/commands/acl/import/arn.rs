@@ -54,6 +54,12 @@ impl<'a> ClusterArn<'a> {
         ClusterArn(fields.map(|field| is_literal(field).then_some(field)))
     }
 
+    /// Whether the region and the account in the ARN of another service can be those of the cluster.
+    pub(super) fn may_be_in(&self, region: &str, account: &str) -> bool {
+        let fits = |pattern, own: Option<&str>| own.is_none_or(|own| matches(pattern, own, Match::Certain));
+        fits(region, self.0[1]) && fits(account, self.0[2])
+    }
+
     /// The patterns for names of this type that a resource matches. The cluster itself has the pattern `*`.
     pub(super) fn names<'r>(&self, resource: &'r str, kind: ResourceType, mode: Match) -> BTreeSet<&'r str> {
         let [partition, region, account, name, uuid] = self.0.map(|field| field.unwrap_or(UNKNOWN));

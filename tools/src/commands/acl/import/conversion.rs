@@ -10,8 +10,9 @@ use protocol::access::Operation::{
 use protocol::access::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use protocol::access::{PatternType, Permission, Resource};
 
-use super::arn::{self, ClusterArn, Match};
-use super::policy::Statement;
+use super::arn::{ClusterArn, Match};
+use super::policy::{Statement, action_matches};
+use super::streams;
 use crate::output::printable;
 
 const SERVICE: &str = "kafka-cluster:";
@@ -45,12 +46,11 @@ const ACTIONS: [Action; 19] = [
 
 impl Action {
     fn matches(self, pattern: &str) -> bool {
-        let name = format!("{SERVICE}{}", self.2);
-        arn::matches(&pattern.to_ascii_lowercase(), &name.to_ascii_lowercase(), Match::Certain)
+        action_matches(pattern, &format!("{SERVICE}{}", self.2))
     }
 
     fn is_in(self, statement: &Statement) -> bool {
-        statement.actions.iter().any(|pattern| self.matches(pattern)) != statement.is_not_action
+        statement.has_action(&format!("{SERVICE}{}", self.2))
     }
 
     /// The action that MSK requires on the same resource. An ALLOW would grant it implicitly.
@@ -68,48 +68,88 @@ impl Action {
 type Rule<'a> = (Action, &'a str);
 
 #[derive(Default)]
-pub(super) struct Conversion<'a> {
+struct KafkaRules<'a> {
     allowed: BTreeSet<Rule<'a>>,
     denied: BTreeSet<Rule<'a>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Service {
+    Kafka,
+    Kinesis,
+    Firehose,
+    Registry,
+}
+
+/// An ACL without its principal and its permission.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Entry {
+    pub service: Service,
+    pub kind: ResourceType,
+    pub operation: Operation,
+    /// A name, or a prefix that is followed by `*`.
+    pub name: String,
+}
+
+#[derive(Default)]
+pub(super) struct Conversion {
+    pub allowed: BTreeSet<Entry>,
+    pub denied: BTreeSet<Entry>,
     pub notes: Vec<String>,
 }
 
-pub(super) fn convert<'a>(
-    statements: &'a [Statement],
-    cluster: Option<&str>,
-) -> Result<Conversion<'a>, String> {
+pub(super) fn failed_deny(label: &str, problem: &str) -> String {
+    printable(&format!("{label} cannot be converted, so nothing was imported: {problem}"))
+}
+
+pub(super) fn convert(statements: &[Statement], cluster: Option<&str>) -> Result<Conversion, String> {
     let connecting = statements.iter().filter(|statement| !statement.is_deny && CONNECT.is_in(statement));
     let connectable: Vec<_> =
         connecting.flat_map(|statement| &statement.resources).map(String::as_str).collect();
+    let mut conversion = streams::convert(statements, &ClusterArn::resolve(cluster, &[])?)?;
     let cluster = ClusterArn::resolve(cluster, &connectable)?;
-    let (mut conversion, mut allows) = (Conversion::default(), Vec::new());
+    let mut kafka = KafkaRules::default();
+    let mut allows = Vec::new();
     let granted: BTreeSet<Rule> =
         statements.iter().filter(|it| !it.is_deny).flat_map(|it| rules_of(it, &cluster).0).collect();
     for statement in statements {
         let ((rules, problems), label) = (rules_of(statement, &cluster), &statement.label);
         if rules.is_empty() && problems.is_empty() {
-            conversion.notes.push(format!(
-                "{label} is ignored: it has no {SERVICE} action on a resource of this cluster"
-            ));
+            if !statement.actions.iter().any(|it| is_of_other_service(it)) {
+                conversion.notes.push(format!(
+                    "{label} is ignored: it has no {SERVICE} action on a resource of this cluster"
+                ));
+            }
         } else if !statement.is_deny {
             allows.push((label, rules, problems));
         } else if let Some(problem) =
             problems.first().cloned().or_else(|| gap_in_deny(statement, &rules, &granted))
         {
-            return Err(printable(&format!(
-                "{label} cannot be converted, so nothing was imported: {problem}"
-            )));
+            return Err(failed_deny(label, &problem));
         } else {
-            rules.into_iter().for_each(|rule| conversion.deny(rule));
+            rules.into_iter().for_each(|rule| kafka.deny(rule));
         }
     }
     for (label, rules, mut problems) in allows {
-        problems.extend(rules.into_iter().filter_map(|rule| conversion.allow(rule, &granted).err()));
+        problems.extend(rules.into_iter().filter_map(|rule| kafka.allow(rule, &granted).err()));
         conversion
             .notes
             .extend(problems.iter().map(|problem| format!("{label} is not fully converted: {problem}")));
     }
+    let entry = |(Action(kind, operation, _), name): Rule| Entry {
+        service: Service::Kafka,
+        kind,
+        operation,
+        name: name.to_owned(),
+    };
+    conversion.allowed.extend(kafka.allowed.into_iter().map(entry));
+    conversion.denied.extend(kafka.denied.into_iter().map(entry));
     Ok(conversion)
+}
+
+/// Whether `streams` or `boundaries` reads the action.
+fn is_of_other_service(pattern: &str) -> bool {
+    ["kinesis:*", "firehose:*", "glue:*"].iter().any(|service| action_matches(service, pattern))
 }
 
 /// The parts of a statement that ACLs can express, and a reason for each other part.
@@ -138,13 +178,16 @@ fn rules_of<'a>(statement: &'a Statement, cluster: &ClusterArn) -> (Vec<Rule<'a>
             }
         }
     }
-    if let Some(element) = statement.unsupported.filter(|_| !rules.is_empty() || !problems.is_empty()) {
+    if let Some(element) = statement.unsupported().filter(|_| !rules.is_empty() || !problems.is_empty()) {
         return (Vec::new(), [format!("ACLs cannot express its {element}")].into());
     }
     for pattern in statement.actions.iter().filter(|_| !statement.is_not_action) {
         let is_reported =
             pattern.to_ascii_lowercase().starts_with(SERVICE) || !statement.is_deny && !rules.is_empty();
-        if is_reported && !ACTIONS.iter().any(|action| action.matches(pattern)) {
+        if is_reported
+            && !is_of_other_service(pattern)
+            && !ACTIONS.iter().any(|action| action.matches(pattern))
+        {
             problems.insert(format!("no ACL corresponds to the action {pattern}"));
         }
     }
@@ -171,11 +214,16 @@ fn gap_in_deny(statement: &Statement, rules: &[Rule], granted: &BTreeSet<Rule>) 
     ))
 }
 
-fn covers(outer: &str, inner: &str) -> bool {
+pub(super) fn covers(outer: &str, inner: &str) -> bool {
     outer == inner || outer.ends_with('*') && inner.starts_with(outer.trim_end_matches('*'))
 }
 
-impl<'a> Conversion<'a> {
+/// The names that both patterns match.
+pub(super) fn overlap<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
+    covers(one, other).then_some(other).or(covers(other, one).then_some(one))
+}
+
+impl<'a> KafkaRules<'a> {
     /// Also denies the actions that require this one, because a DENY implies nothing.
     fn deny(&mut self, (action, name): Rule<'a>) {
         if action == CONNECT {
@@ -212,15 +260,17 @@ impl<'a> Conversion<'a> {
         }
         Ok(())
     }
+}
 
+impl Conversion {
     pub(super) fn acls(&self, permission: Permission, principal: &str) -> Vec<Acl> {
         let rules = if permission == Permission::Deny { &self.denied } else { &self.allowed };
-        let acl = |&(Action(kind, operation, _), name): &Rule| {
+        let acl = |&Entry { kind, operation, ref name, .. }: &Entry| {
             let (name, pattern) = match name.trim_end_matches('*') {
                 "" if kind == Cluster => (Resource::CLUSTER.name, PatternType::Literal),
                 "" => (WILDCARD, PatternType::Literal),
                 prefix if prefix != name => (prefix, PatternType::Prefixed),
-                _ => (name, PatternType::Literal),
+                _ => (name.as_str(), PatternType::Literal),
             };
             Acl {
                 resource_type: kind.code(),

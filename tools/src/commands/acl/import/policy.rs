@@ -6,14 +6,17 @@ use std::path::Path;
 
 use admin::pasted;
 use protocol::text_file;
+use serde_json::Value;
 use serde_json::value::RawValue;
+
+use super::arn::{self, Match};
 
 /// IAM allows about 10,000 characters without white space.
 const FILE_BYTES_MAX: usize = 256 * 1024;
 /// The members in which the aws CLI prints a policy, from the outside in.
 const WRAPPERS: [&str; 3] = ["PolicyVersion", "Document", "PolicyDocument"];
 /// Elements that ACLs cannot express.
-const UNSUPPORTED: [&str; 4] = ["NotResource", "Condition", "Principal", "NotPrincipal"];
+const UNSUPPORTED: [&str; 3] = ["NotResource", "Condition", "NotPrincipal"];
 
 pub(super) struct Statement {
     /// The file, line and Sid, for messages.
@@ -23,7 +26,24 @@ pub(super) struct Statement {
     pub is_not_action: bool,
     /// `*` for a statement with NotResource, which can apply to any resource.
     pub resources: Vec<String>,
-    pub unsupported: Option<&'static str>,
+    /// Only in the policy of a cluster or a stream. It lacks the services of AWS.
+    pub principals: Option<Vec<String>>,
+    unsupported: Option<&'static str>,
+}
+
+impl Statement {
+    /// An element that ACLs cannot express. `principals::select` removes a Principal that applies.
+    pub(super) fn unsupported(&self) -> Option<&'static str> {
+        self.unsupported.or(self.principals.as_ref().map(|_| "Principal"))
+    }
+
+    pub(super) fn has_action(&self, action: &str) -> bool {
+        self.actions.iter().any(|pattern| action_matches(pattern, action)) != self.is_not_action
+    }
+}
+
+pub(super) fn action_matches(pattern: &str, action: &str) -> bool {
+    arn::matches(&pattern.to_ascii_lowercase(), &action.to_ascii_lowercase(), Match::Certain)
 }
 
 #[allow(clippy::disallowed_types)] // The user's file.
@@ -53,6 +73,12 @@ pub(super) fn parse(name: &str, bytes: &[u8]) -> Result<Vec<Statement>, String> 
         root = members.get(wrapper).filter(|_| !members.contains_key("Statement")).unwrap_or(&root);
     }
     let members = file.object(root)?;
+    // The aws CLI prints the policy of a cluster or a stream as a string.
+    if let Some(text) = members.get("Policy").filter(|_| !members.contains_key("Statement")) {
+        let text: String =
+            serde_json::from_str(text.get()).map_err(|_| file.at(text, "expected a policy in quotes"))?;
+        return parse(name, text.as_bytes());
+    }
     file.check_names(&members, &["Version", "Id", "Statement"])?;
     let statements = members.get("Statement").ok_or_else(|| file.at(root, "the policy has no Statement"))?;
     items(statements).into_iter().map(|statement| file.statement(statement)).collect()
@@ -104,9 +130,22 @@ impl<'a> PolicyFile<'a> {
         }
     }
 
+    fn principals(&self, value: &'a RawValue) -> Result<Vec<String>, String> {
+        if serde_json::from_str::<Value>(value.get()).is_ok_and(|json| json == "*") {
+            return Ok(vec!["*".to_owned()]);
+        }
+        let members = self.object(value)?;
+        self.check_names(&members, &["AWS", "Service", "Federated", "CanonicalUser"])?;
+        let list = members.get("AWS").map(|list| items(list)).unwrap_or_default();
+        list.iter()
+            .map(|item| self.string(item, "an ARN, an account or *", |text| !text.is_empty()))
+            .collect()
+    }
+
     fn statement(&self, value: &'a RawValue) -> Result<Statement, String> {
         let members = self.object(value)?;
-        let known = [&["Sid", "Effect", "Action", "NotAction", "Resource"], &UNSUPPORTED[..]].concat();
+        let known =
+            [&["Sid", "Effect", "Action", "NotAction", "Resource", "Principal"], &UNSUPPORTED[..]].concat();
         self.check_names(&members, &known)?;
         let effect = members.get("Effect").ok_or_else(|| self.at(value, "the statement has no Effect"))?;
         let effect = self.string(effect, "Allow or Deny", |text| ["Allow", "Deny"].contains(&text))?;
@@ -128,6 +167,7 @@ impl<'a> PolicyFile<'a> {
             actions: list("Action", "SERVICE:ACTION or *", is_action)?,
             is_not_action: members.contains_key("NotAction"),
             resources: if members.contains_key("Resource") { resources } else { vec!["*".to_owned()] },
+            principals: members.get("Principal").map(|value| self.principals(value)).transpose()?,
             unsupported: UNSUPPORTED.into_iter().find(|name| members.contains_key(*name)),
         })
     }

@@ -3,6 +3,7 @@
 use admin::acls::in_short;
 use serde_json::{Value, json};
 
+use super::conversion::{Conversion, Service};
 use super::*;
 
 const ARN: &str = "arn:aws:kafka:eu-west-1:123456789012:";
@@ -13,13 +14,18 @@ fn statement(effect: &str, action: &str, path: &str) -> Value {
     json!({"Effect": effect, "Action": format!("kafka-cluster:{action}"), "Resource": resource})
 }
 
-/// The ACLs and the notes.
+/// The ACLs for Kafka, and the notes.
 fn converted(statements: &[Value], cluster: Option<&str>) -> Result<(String, String), String> {
     let statements = policy::parse("p", json!({"Statement": statements}).to_string().as_bytes())?;
-    let conversion = conversion::convert(&statements, cluster)?;
+    let mut conversion = conversion::convert(&statements, cluster)?;
+    conversion.allowed.retain(|entry| entry.service == Service::Kafka);
+    Ok(as_text(&conversion))
+}
+
+fn as_text(conversion: &Conversion) -> (String, String) {
     let acls = [Permission::Deny, Permission::Allow].map(|kind| conversion.acls(kind, "User:a")).concat();
     let acls: Vec<_> = acls.iter().map(|acl| in_short(acl).replace(" to User:a from *", "")).collect();
-    Ok((acls.join(", "), conversion.notes.join("\n")))
+    (acls.join(", "), conversion.notes.join("\n"))
 }
 
 fn connected(statements: &[Value]) -> Result<(String, String), String> {
@@ -145,4 +151,101 @@ fn errors_have_their_line() {
         assert!(error.starts_with("p, line 3: ") && error.contains(reason), "{error}");
     }
     assert!(policy::parse("p", &vec![b' '; 1 << 20]).err().unwrap().contains("at most 256 KiB"));
+}
+
+fn of_service(effect: &str, action: &str, path: &str) -> Value {
+    let service = action.split(':').next().unwrap();
+    json!({"Effect": effect, "Action": action, "Resource": format!("arn:aws:{service}:eu-west-1:1:{path}")})
+}
+
+/// The whole import, for a cluster that has two topics of each service.
+fn imported(statements: &[Value]) -> Result<Conversion, String> {
+    let statements = policy::parse("p", json!({"Statement": statements}).to_string().as_bytes())?;
+    let mut conversion = conversion::convert(&statements, None)?;
+    let mut topics = Topics::default();
+    for (service, prefix) in
+        [(Service::Kafka, "a-topic"), (Service::Kinesis, "a-stream"), (Service::Firehose, "firehose.f")]
+    {
+        topics.0.extend([1, 2].map(|number| (service, format!("{prefix}{number}"))));
+    }
+    boundaries::apply(&mut conversion, &statements, &topics);
+    Ok(conversion)
+}
+
+fn writable(statements: &[Value]) -> String {
+    use metadata::acls::{Acls, Requester, authorize};
+    use protocol::access::{Operation, Resource};
+    let conversion = imported(statements).unwrap();
+    let acls =
+        Acls::of([Permission::Deny, Permission::Allow].map(|kind| conversion.acls(kind, "User:a")).concat());
+    let by = Authorizer::Standard { super_users: Vec::new(), allow_if_no_entry: false };
+    let who = Requester { principal: &principal_of("User:a").unwrap(), address: [127, 0, 0, 1].into() };
+    let mut names =
+        vec!["a-topic1", "a-stream1", "a-stream2", "firehose.f1", "firehose.f2", "_schemas", "new"];
+    names.retain(|name| authorize(&acls, &by, who, Operation::Write, Resource::topic(name)));
+    names.join(" ")
+}
+
+#[test]
+fn a_policy_grants_nothing_in_a_service_that_it_does_not_name() {
+    let kafka = || statement("Allow", "*", "*");
+    let kinesis = |effect, name| of_service(effect, "kinesis:PutRecord", &format!("stream/{name}"));
+    let firehose = |name| of_service("Allow", "firehose:Put*", &format!("deliverystream/{name}"));
+    for (statements, expected) in [
+        (vec![kafka()], "a-topic1 new"),
+        (vec![kafka(), of_service("Deny", "kinesis:*", "*")], "a-topic1 new"),
+        (vec![kafka(), kinesis("Allow", "a-stream1"), firehose("f1")], "a-topic1 a-stream1 firehose.f1 new"),
+        (vec![kafka(), kinesis("Allow", "*"), kinesis("Deny", "*")], "a-topic1 new"),
+        (vec![kafka(), of_service("Allow", "kinesis:GetRecords", "stream/a-topic1")], "a-topic1 new"),
+        (vec![kinesis("Allow", "*")], "a-stream1 a-stream2"),
+        (vec![kinesis("Allow", "a-*"), kinesis("Deny", "a-stream1")], "a-stream2"),
+        (vec![kinesis("Allow", "new"), kinesis("Allow", "a-topic1")], "a-topic1 new"),
+        (
+            vec![kinesis("Allow", "_schemas"), kinesis("Allow", "fire*"), kinesis("Allow", "new/consumer/*")],
+            "",
+        ),
+        (vec![firehose("*")], "firehose.f1 firehose.f2"),
+    ] {
+        assert_eq!(writable(&statements), expected, "{statements:?}");
+    }
+    let (acls, _) = as_text(&imported(&[kafka(), of_service("Allow", "glue:Get*", "schema/*")]).unwrap());
+    for denied in ["ALL on GROUP weir.delivery.*", "ALL on TOPIC :kinesis", "DELETE on TOPIC :registry"] {
+        assert!(acls.contains(&format!("DENY {denied}")), "{acls}");
+    }
+    assert!(!acls.contains("DESCRIBE on TOPIC :registry"), "{acls}");
+}
+
+#[test]
+fn what_acls_cannot_express_for_a_stream_is_named_and_such_a_deny_fails() {
+    for (action, path, reason) in [
+        ("kinesis:AddTagsToStream", "stream/a", "allows more"),
+        ("kinesis:PutRecord", "stream/*-eu", "wildcard"),
+        ("kinesis:PutRecord", "stream/${aws:username}", "variable"),
+        ("firehose:UpdateDestination", "deliverystream/f", "--delivery"),
+        ("firehose:DescribeDeliveryStream", "*", "exact names"),
+    ] {
+        let (acls, notes) = as_text(&imported(&[of_service("Allow", action, path)]).unwrap());
+        assert!(acls.is_empty() && notes.contains(reason), "{action}: {acls} {notes}");
+    }
+    assert!(
+        imported(&[of_service("Allow", "kinesis:*", "*"), of_service("Deny", "kinesis:*", "stream/*-eu")])
+            .is_err()
+    );
+}
+
+#[test]
+fn a_cluster_policy_applies_to_the_selected_principal() {
+    let all = [("Allow", "1:role/a"), ("Allow", "1:role/b"), ("Allow", "1:root"), ("Deny", "1:root")].map(|(effect, name)| {
+        json!({"Effect": effect, "Principal": {"AWS": format!("arn:aws:iam::{name}")}, "Action": "*", "Resource": "*"})
+    });
+    let denials = |statements: &[Value], option| {
+        let printed = json!({"CurrentVersion": "1", "Policy": json!({"Statement": statements}).to_string()});
+        let mut statements = policy::parse("p", printed.to_string().as_bytes()).unwrap();
+        principals::select(&mut statements, option).ok()?;
+        Some(Vec::from_iter(statements.iter().filter(|it| it.unsupported().is_none()).map(|it| it.is_deny)))
+    };
+    assert_eq!(denials(&all[..1], None), Some(vec![false]));
+    assert_eq!(denials(&all, None), None);
+    assert_eq!(denials(&all, Some("arn:aws:iam::1:role/a")), Some(vec![false, true]));
+    assert_eq!(denials(&all, Some("2")), Some(vec![]));
 }

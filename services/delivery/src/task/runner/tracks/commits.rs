@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::functions::stored::{Activity, Entry};
+use wire::client::CommittedOffset;
+
 use super::track::{Committer, Mark};
 use super::transactions::Transactions;
 use super::{Done, Tracks};
 use crate::task::TaskError;
-use crate::task::ledger::position;
 
 impl Tracks<'_> {
     /// A crash repeats the calls of this time.
@@ -45,12 +47,24 @@ impl Tracks<'_> {
         Ok(true)
     }
 
+    fn position(&self, mark: &Mark) -> CommittedOffset {
+        let status = self.runner.task.status.borrow();
+        let activity = Activity {
+            name: self.runner.task.definition.name.clone(),
+            run: self.run,
+            calls: status.calls,
+            failed_calls: status.failed_calls,
+            records: status.records,
+            given_up: status.dead_letters,
+            last_error: status.last_call_error.clone(),
+        };
+        Entry { function_error: mark.error.clone(), failing_offset: None, function: Some(activity) }
+            .with_offset(mark.offset)
+    }
+
     async fn commit_to_group(&mut self, marks: &[(i32, Mark)]) -> Result<(), TaskError> {
         let topic = self.runner.input.topic.as_str();
-        let positions = marks
-            .iter()
-            .map(|(index, it)| ((topic.into(), *index), position(it.offset, it.error.clone())))
-            .collect();
+        let positions = marks.iter().map(|(index, it)| ((topic.into(), *index), self.position(it))).collect();
         self.source
             .consumer()
             .commit(&positions)
@@ -60,7 +74,7 @@ impl Tracks<'_> {
 
     async fn commit_to_ledger(&mut self, marks: &[(i32, Mark)]) -> Result<(), TaskError> {
         let mut next = self.runner.stored.clone();
-        for (partition, Mark { offset, error }) in marks {
+        for (partition, Mark { offset, error, .. }) in marks {
             next.offsets.insert(*partition, *offset);
             next.errors.remove(partition);
             next.errors.extend(error.clone().map(|error| (*partition, error)));
@@ -70,6 +84,7 @@ impl Tracks<'_> {
 
     fn start_transaction(&mut self, partition: i32, mark: Mark) {
         let function = Arc::clone(&self.function);
+        let position = self.position(&mark);
         let track = self.track(partition);
         let Committer::Ready(mut transactions) =
             std::mem::replace(&mut track.committer, Committer::Committing)
@@ -79,7 +94,7 @@ impl Tracks<'_> {
         let output = track.take_output();
         self.spawn(partition, async move {
             let writer = function.output.as_ref().expect("only an output needs transactions");
-            let result = Box::pin(transactions.commit(writer, &output, &mark)).await;
+            let result = Box::pin(transactions.commit(writer, &output, position)).await;
             result.map_or_else(Done::Failed, |()| Done::Committed(transactions, mark))
         });
     }

@@ -25,6 +25,8 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Mark {
     pub(super) offset: i64,
     pub(super) error: Option<String>,
+    /// Each failure of the running pass needs a commit, which updates the counts.
+    failures: u64,
 }
 
 /// How a track commits.
@@ -64,6 +66,8 @@ pub(super) struct Track {
     pub(super) read_error: Option<TaskError>,
     /// Why the transaction from the last committed offset on has failed.
     pub(super) commit_error: Option<TaskError>,
+    /// The end of the last transaction that was refused.
+    pub(super) refused_end: i64,
     pub(super) backoff: Backoff,
 }
 
@@ -84,6 +88,7 @@ impl Track {
             is_parked: false,
             read_error: None,
             commit_error: None,
+            refused_end: 0,
             backoff,
         }
     }
@@ -208,6 +213,7 @@ impl Track {
         Mark {
             offset: of_pass.map_or(queued, |it| it.min(queued)),
             error: self.error().as_ref().map(ledger::short_error),
+            failures: self.running.as_ref().map_or(0, |running| running.pass.failures()),
         }
     }
 

@@ -3,21 +3,17 @@
 //! **Invariant:** the offset is read after the transactional id has fenced all earlier owners. Results therefore appear
 //! once even if two members believe that they own the partition.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
 use client::consumer::{Connections, fetch_committed};
-use client::producer::{OffsetCommitter, Producer, ProducerOptions, TransactionOptions};
+use client::producer::{OffsetCommitter, Producer};
 use protocol::{Str, Uuid};
-use wire::client::NamedPartition;
+use wire::client::{CommittedOffset, NamedPartition};
 
-use super::track::Mark;
-use crate::function::writer::{Outgoing, Writer, producer_options};
+use crate::function::writer::{Outgoing, Writer, transactional_producer};
 use crate::task::TaskError;
-use crate::task::ledger::position;
 
-/// No transaction is open during a call of the handler.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) fn id_of(group: &str, topic: &str, partition: i32) -> String {
+    format!("{group}/{topic}/{partition}")
+}
 
 pub(super) struct Transactions {
     producer: Producer,
@@ -33,11 +29,8 @@ impl Transactions {
         partition: NamedPartition,
         topic_id: Uuid,
     ) -> Result<(Box<Transactions>, Option<i64>), TaskError> {
-        let transactional_id = format!("{group_id}/{}/{}", partition.0, partition.1).into();
-        let transaction = Some(TransactionOptions { transactional_id, timeout: TIMEOUT });
         let producer =
-            Producer::new(&kafka.host, &kafka.cluster, ProducerOptions { transaction, ..producer_options() })
-                .await?;
+            transactional_producer(kafka, id_of(&group_id, &partition.0, partition.1).into()).await?;
         let committed =
             fetch_committed(kafka, &group_id, &[(partition.clone(), topic_id)].into(), true).await?;
         let offset = committed.get(&partition).map(|committed| committed.offset);
@@ -50,14 +43,11 @@ impl Transactions {
         &mut self,
         writer: &Writer,
         output: &[Outgoing],
-        mark: &Mark,
+        position: CommittedOffset,
     ) -> Result<(), TaskError> {
-        let indexes: BTreeSet<i32> = output.iter().map(|record| record.partition).collect();
-        let partitions: Vec<_> = indexes.into_iter().map(|index| (writer.topic.clone(), index)).collect();
-        let offsets = [(self.partition.clone(), position(mark.offset, mark.error.clone()))].into();
+        let offsets = [(self.partition.clone(), position)].into();
         let sent = async {
-            self.producer.add_to_transaction(&partitions).await?;
-            writer.send(&self.producer, output).await?;
+            writer.send_in_transaction(&self.producer, output).await?;
             Ok(self.producer.send_offsets(&self.committer, &offsets).await?)
         };
         if let Err(error) = sent.await {

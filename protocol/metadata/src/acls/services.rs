@@ -1,0 +1,21 @@
+//! Kinesis and the schema registry apply the ACLs of topics. A DENY on one of these names, which no topic can have,
+//! closes such a service to a user who keeps the permissions for Kafka.
+
+use protocol::access::{Operation, Resource};
+
+use super::{Acls, Authorizer, Reason, Requester, reason};
+
+pub const KINESIS: &str = ":kinesis";
+pub const REGISTRY: &str = ":registry";
+
+/// A service needs no ALLOW.
+pub fn is_denied(
+    acls: &Acls,
+    by: &Authorizer,
+    who: Requester<'_>,
+    operation: Operation,
+    service: &str,
+) -> bool {
+    let reason = reason(acls, by, who, operation, Resource::topic(service));
+    matches!(reason, Reason::Entry(acl) if acl.resource_name == *service) && !reason.is_allowed()
+}

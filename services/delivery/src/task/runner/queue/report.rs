@@ -1,0 +1,38 @@
+//! Stores what a member of a share group has done, for `weir function list` and `weir group lag --why`.
+//!
+//! All members change the same entries. If two do so at the same moment, the counts of one report are lost.
+
+use std::collections::BTreeMap;
+
+use admin::functions::stored::{self, Activity};
+use client::consumer::{Connections, Positions, commit_before_joining};
+use protocol::{Str, Uuid};
+use wire::client::ClusterError;
+
+use crate::task::ledger::Input;
+
+pub(super) struct Report {
+    pub(super) topic_id: Uuid,
+    /// By partition, with the offset of the failing batch.
+    pub(super) errors: BTreeMap<i32, (i64, String)>,
+    /// Since the previous report. Partition 0 has the sum.
+    pub(super) activity: Activity,
+}
+
+impl Report {
+    pub(super) async fn store(self, kafka: Connections, input: Input) -> Result<(), ClusterError> {
+        let topic = Str::from(input.topic);
+        let mut entries = stored::read(&kafka.cluster, &input.group, true).await?;
+        entries.retain(|(own, index), _| *own == topic && *index == 0);
+        let sum = &mut entries.entry((topic.clone(), 0)).or_default().function;
+        *sum = Some(self.activity.plus(sum.take().unwrap_or_default()));
+        for (index, (offset, error)) in self.errors {
+            let entry = entries.entry((topic.clone(), index)).or_default();
+            entry.failing_offset = Some(offset);
+            entry.function_error = Some(error);
+        }
+        let positions: Positions =
+            entries.into_iter().map(|(partition, entry)| (partition, entry.with_offset(-1))).collect();
+        commit_before_joining(&kafka, &stored::group_for_share(&input.group), self.topic_id, &positions).await
+    }
+}
