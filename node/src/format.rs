@@ -164,8 +164,8 @@ pub async fn directories(
     ignore_formatted: bool,
     first: First,
 ) -> Result<Vec<(PathBuf, Uuid)>, FormatError> {
-    let (cluster_id, node_id) = (cluster_id.to_string(), plan.node_id());
-    let mut new = Vec::new();
+    let node_id = plan.node_id();
+    let cluster_id = cluster_id.to_string();
     for dir in plan.directories() {
         // Containers format at each start.
         let path = dir.clone();
@@ -176,17 +176,9 @@ pub async fn directories(
             }
         };
         host.disk(&dir).run_slow(repair).await?;
-        let Some(found) = read(host, &dir).await? else {
-            new.push(dir);
-            continue;
-        };
-        found.check(&dir, &cluster_id, node_id)?;
-        if !ignore_formatted {
-            return Err(FormatError::Formatted(dir));
-        }
     }
     let mut formatted = Vec::new();
-    for dir in new {
+    for dir in unformatted(host, plan, &cluster_id, ignore_formatted).await? {
         let founder = first.quorum.as_ref().filter(|quorum| quorum.metadata_dir == dir);
         let directory_id = founder.map_or_else(|| random_id(host), |founder| founder.directory_id);
         let (path, cluster_id) = (dir.clone(), cluster_id.clone());
@@ -209,4 +201,25 @@ pub async fn directories(
         formatted.push((dir, directory_id));
     }
     Ok(formatted)
+}
+
+/// The directories that `directories` would format. It checks the others, and changes nothing.
+pub async fn unformatted(
+    host: &Host,
+    plan: &Plan,
+    cluster_id: &str,
+    ignore_formatted: bool,
+) -> Result<Vec<PathBuf>, FormatError> {
+    let mut new = Vec::new();
+    for dir in plan.directories() {
+        let Some(found) = read(host, &dir).await? else {
+            new.push(dir);
+            continue;
+        };
+        found.check(&dir, cluster_id, plan.node_id())?;
+        if !ignore_formatted {
+            return Err(FormatError::Formatted(dir));
+        }
+    }
+    Ok(new)
 }

@@ -23,6 +23,7 @@ pub use providers::resolve;
 const NOT_SETTINGS: &[&str] = &[
     "WEIR_BOOTSTRAP",
     "WEIR_COMMAND_CONFIG",
+    "WEIR_PROFILE",
     "WEIR_SCHEMA_REGISTRY",
     container::VARIABLE,
     "WEIR_LOG",

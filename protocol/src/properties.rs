@@ -75,6 +75,24 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
     Ok(properties)
 }
 
+/// The number of the first line with a backslash that `read` drops, as in `\d` of a regular expression.
+pub fn line_with_lost_backslash(text: &str) -> Option<usize> {
+    let mut continues = false;
+    for (line, number) in text_file::lines(text).zip(1..) {
+        if !continues && line.trim_start_matches(is_blank).starts_with(['#', '!']) {
+            continue;
+        }
+        continues = is_continued(line);
+        let mut rest = line.chars();
+        while rest.any(|c| c == '\\') {
+            if rest.next().is_some_and(|escaped| !"tnrfu\\ =:#!".contains(escaped)) {
+                return Some(number);
+            }
+        }
+    }
+    None
+}
+
 /// A line continues if it ends with an odd number of backslashes.
 fn is_continued(line: &str) -> bool {
     (line.len() - line.trim_end_matches('\\').len()) % 2 == 1
@@ -120,6 +138,13 @@ fn unescape(text: &str) -> Result<String, String> {
         units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
     String::from_utf16(&units).map_err(|_| "a \\u escape is an unpaired surrogate".to_owned())
+}
+
+/// Like `line`, without the escapes that a value does not need, so that URLs and expressions stay legible.
+pub fn legible_line(name: &str, value: &str) -> String {
+    ["=", ":", "#", "!"]
+        .into_iter()
+        .fold(line(name, value), |line, sign| line.replace(&format!("\\{sign}"), sign))
 }
 
 /// Formats a name and value as a line that every properties parser reads the same way.

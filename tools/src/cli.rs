@@ -8,6 +8,7 @@ use clap_complete::Shell;
 
 mod acl;
 mod audit;
+mod balancer;
 mod broker;
 mod cluster;
 mod config;
@@ -15,10 +16,14 @@ mod configuration;
 mod controller;
 mod delivery;
 mod function;
+mod grammar;
 mod group;
+mod kubernetes;
 mod mirror;
 mod partition;
+mod profile;
 mod quota;
+mod records;
 mod restore;
 mod schema;
 pub mod security;
@@ -28,17 +33,22 @@ mod token;
 mod topic;
 mod transaction;
 mod user;
+pub mod values;
 
 pub use acl::{AclArgs, AclChangeArgs, AclCommand, AclPattern, AclResources};
 pub use audit::{AuditArgs, AuditCommand};
+pub use balancer::MaintenanceArgs;
 pub use broker::{BrokerArgs, BrokerCommand, BrokerIds, DrainArgs};
 pub use cluster::{ClusterArgs, ClusterCommand, FeaturesCommand, RebalanceArgs, RollingRestartArgs};
 pub use config::{ConfigArgs, ConfigCommand, EntityArg};
 pub use configuration::{ConfigurationArgs, ConfigurationCommand};
 pub use controller::{ControllerArgs, ControllerCommand};
 pub use delivery::{DeliveryArgs, DeliveryCommand, DeliveryDefinitionArgs, DeliveryWorkerArgs};
-pub use function::{FunctionCommand, FunctionRunArgs};
+pub use function::{FunctionArgs, FunctionCommand, FunctionRunArgs};
+use grammar::dry_run;
+pub use grammar::{DryRunByDefault, command, parse};
 pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
+pub use kubernetes::{AutoscaleArgs, PreStopArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorRollbackArgs,
     MirrorRunArgs, MirrorVerifyArgs,
@@ -47,8 +57,11 @@ pub use partition::{
     DiscardDamagedArgs, ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand,
     PartitionListArgs, PartitionVerifyArgs, ReassignArgs,
 };
+pub use profile::{ProfileArgs, ProfileCommand};
 pub use quota::{QuotaArgs, QuotaCommand, QuotaEntity};
+pub use records::{ConsumeArgs, InputFormat, ProduceArgs};
 pub use restore::{BucketArgs, ClusterRestoreArgs, TopicRestoreArgs};
+pub(crate) use schema::schema_id;
 pub use schema::{
     DecodeArgs, EncodeArgs, RegistryOption, SchemaArgs, SchemaCommand, SchemaFileArgs, SchemaImportArgs,
 };
@@ -58,14 +71,19 @@ pub use storage::{FirstControllers, RebuildArgs, StorageArgs, StorageCommand, St
 pub use token::{TokenArgs, TokenCommand};
 pub use topic::{TopicArgs, TopicCommand};
 pub use transaction::{TransactionAbortArgs, TransactionArgs, TransactionCommand, TransactionListArgs};
-pub use user::{KeyCommand, Mechanism, UserArgs, UserCommand};
+pub use user::{KeyCommand, Mechanism, PasswordArgs, UserArgs, UserCommand};
 
 use crate::output::Format;
 use admin::wait_limit::WaitLimit;
 
+const GLOBAL_OPTIONS_HELP: &str = "\
+These options may precede or follow a command that connects to a cluster:
+  -b HOST:PORT, --profile NAME, --command-config FILE, --timeout DURATION, -o table|json
+Commands that change something accept --dry-run.";
+
 /// A Kafka-protocol broker cluster in one binary.
 #[derive(Debug, Parser)]
-#[command(name = "weir", version, about, max_term_width = 110)]
+#[command(name = "weir", version, about, max_term_width = 110, after_help = GLOBAL_OPTIONS_HELP)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -74,6 +92,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a broker, a controller or both
+    #[command(mut_arg("check", |check| check.alias("dry-run")))]
     Server(ServerArgs),
     /// Manage topics and their records
     Topic(TopicArgs),
@@ -92,11 +111,10 @@ pub enum Command {
     /// Deliver topics to object stores, Iceberg tables, search indexes, databases and HTTP endpoints
     Delivery(Box<DeliveryArgs>),
     /// Run unchanged AWS Lambda handlers on topics
-    #[command(subcommand)]
-    Function(FunctionCommand),
+    Function(FunctionArgs),
     /// Show and change configs of topics, brokers, groups, client metrics and mirrors
     Config(ConfigArgs),
-    /// Store properties files as revisions, and apply them to all brokers
+    /// Store properties files as revisions, and apply them to all brokers. For single settings, see `config`
     Configuration(ConfigurationArgs),
     /// Inspect, rebalance and restart the cluster, and set feature levels
     Cluster(ClusterArgs),
@@ -116,7 +134,10 @@ pub enum Command {
     Security(SecurityArgs),
     /// Format and inspect the directories of a node, recover logs, and show storage autoscaling
     Storage(StorageArgs),
+    /// Save the connection settings of clusters under names
+    Profile(ProfileArgs),
     /// Produce one record for each line of standard input
+    #[command(arg = dry_run())]
     Produce(ProduceArgs),
     /// Consume records and print them to standard output
     Consume(ConsumeArgs),
@@ -125,6 +146,36 @@ pub enum Command {
         /// Shell to generate the script for
         shell: Shell,
     },
+}
+
+impl Command {
+    pub(crate) fn target_mut(&mut self) -> Option<&mut Target> {
+        Some(match self {
+            Command::Topic(args) => &mut args.target,
+            Command::Partition(args) => &mut args.target,
+            Command::Broker(args) => &mut args.target,
+            Command::Group(args) => &mut args.target,
+            Command::Transaction(args) => &mut args.target,
+            Command::Schema(args) => &mut args.target,
+            Command::Mirror(args) => &mut args.target,
+            Command::Delivery(args) => &mut args.target,
+            Command::Function(args) => &mut args.target,
+            Command::Config(args) => &mut args.target,
+            Command::Configuration(args) => &mut args.target,
+            Command::Cluster(args) => &mut args.target,
+            Command::Controller(args) => &mut args.target,
+            Command::Acl(args) => &mut args.target,
+            Command::User(args) => &mut args.target,
+            Command::Quota(args) => &mut args.target,
+            Command::Token(args) => &mut args.target,
+            Command::Audit(args) => &mut args.target,
+            Command::Storage(args) => &mut args.target,
+            Command::Profile(args) => &mut args.target,
+            Command::Produce(args) => &mut args.target,
+            Command::Consume(args) => &mut args.target,
+            Command::Server(_) | Command::Security(_) | Command::Completions { .. } => return None,
+        })
+    }
 }
 
 #[derive(Debug, Args)]
@@ -153,9 +204,10 @@ const CONNECTION_OPTIONS: &str = "Connection options";
 const AFTER_OWN_OPTIONS: usize = 900;
 
 /// The connection options and the output format, shared by all client commands.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Target {
-    /// Comma-separated bootstrap brokers. Default: bootstrap.servers of --command-config, or 127.0.0.1:9092
+    /// Comma-separated bootstrap brokers. Default: bootstrap.servers of the profile or of --command-config, or
+    /// 127.0.0.1:9092
     #[arg(
         short = 'b',
         long = "bootstrap-server",
@@ -171,109 +223,46 @@ pub struct Target {
     #[arg(long, global = true, env = "WEIR_COMMAND_CONFIG", value_name = "FILE")]
     #[arg(help_heading = CONNECTION_OPTIONS)]
     pub command_config: Option<PathBuf>,
+    /// Use the settings that `weir profile create` has saved. Default: the current profile, unless another option
+    /// names a cluster
+    #[arg(long, global = true, env = "WEIR_PROFILE", value_name = "NAME", help_heading = CONNECTION_OPTIONS)]
+    pub profile: Option<String>,
     /// Output format
     #[arg(short = 'o', long = "output", global = true, value_enum, default_value_t = Format::Table)]
     #[arg(display_order = AFTER_OWN_OPTIONS)]
     pub format: Format,
-    /// Time-out in seconds. Default: request.timeout.ms of --command-config, or 10. Commands that wait for a broker or
+    /// Time-out, from 1s. Default: request.timeout.ms of --command-config, or 10s. Commands that wait for a broker or
     /// a mirror use 600 seconds, but 30 to create or pause a mirror, and 60 for the start of a delivery; waiting for a
     /// reassignment has no default limit
-    #[arg(long, global = true, value_name = "SECONDS", help_heading = CONNECTION_OPTIONS)]
-    pub timeout: Option<u64>,
+    #[arg(long, global = true, value_name = "DURATION", help_heading = CONNECTION_OPTIONS)]
+    #[arg(value_parser = |text: &str| values::duration(text).map(|timeout| timeout.max(TIMEOUT_MIN)))]
+    pub timeout: Option<Duration>,
+    /// Whether the command has the shared option `--dry-run`, and the user has given it.
+    #[arg(skip)]
+    pub is_dry_run: bool,
 }
 
 /// The longest time-out of a single request in a command that waits, regardless of `--timeout`.
-const REQUEST_SECONDS_MAX: u64 = 60;
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 impl Target {
     /// For commands that wait for the cluster: `--timeout` limits the whole wait as well as each request.
     pub fn for_waiting(&self) -> (Target, WaitLimit) {
-        let requested = self.timeout.map(|seconds| seconds.max(1));
-        let timeout = requested.map(|seconds| seconds.min(REQUEST_SECONDS_MAX));
-        (Target { timeout, ..self.clone() }, WaitLimit { timeout: requested.map(Duration::from_secs) })
+        let timeout = self.timeout.map(|timeout| timeout.min(REQUEST_TIMEOUT_MAX));
+        (Target { timeout, ..self.clone() }, WaitLimit { timeout: self.timeout })
     }
-}
-
-#[derive(Debug, Args)]
-pub struct ProduceArgs {
-    #[command(flatten)]
-    pub target: Target,
-    /// Topic to write to
-    pub topic: String,
-    /// Write to this partition. Default: by the hash of the key. Records without a key move to the next partition after
-    /// about 256 KiB, or when the input pauses
-    #[arg(short, long)]
-    pub partition: Option<i32>,
-    /// Separator between key and value in each line
-    #[arg(short, long, value_name = "TEXT")]
-    pub key_separator: Option<String>,
-    /// Add this header to every record; may be repeated
-    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
-    pub headers: Vec<String>,
-    /// Compression type: none, gzip, snappy, lz4 or zstd
-    #[arg(short = 'z', long, default_value = "none")]
-    pub compression: String,
-    /// Required acknowledgements: all, 1 or 0
-    #[arg(long, default_value = "all")]
-    pub acks: String,
-    /// Split at line feeds only; keep carriage returns and a byte-order mark in the record
-    #[arg(long)]
-    pub raw: bool,
-    /// Produce this value instead of reading standard input; may be repeated
-    #[arg(short, long = "value", value_name = "TEXT")]
-    pub values: Vec<String>,
-    #[command(flatten)]
-    pub encoding: EncodeArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct ConsumeArgs {
-    #[command(flatten)]
-    pub target: Target,
-    /// Topic to read
-    pub topic: String,
-    /// Read only this partition. Default: all
-    #[arg(short, long)]
-    pub partition: Option<i32>,
-    /// Join this consumer group, continue at its committed offsets, and commit the printed records
-    #[arg(short, long, value_name = "NAME", conflicts_with = "partition")]
-    pub group: Option<String>,
-    /// Join this share group, and accept the printed records
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "group", "read_committed"])]
-    pub share: Option<String>,
-    /// Start position: earliest, latest, an offset, a time (2026-11-24T10:00:00Z), or @ followed by milliseconds since
-    /// 1970. In a group, it applies only to partitions without an offset. A share group uses its
-    /// share.auto.offset.reset instead if it already has members, or if the position is latest
-    #[arg(short, long, default_value = "latest")]
-    pub from: String,
-    /// Exit after this number of records; a KPL aggregate counts as one
-    #[arg(short = 'n', long, value_name = "COUNT")]
-    pub max: Option<u64>,
-    /// Exit at the end offsets that the partitions had when the command started. In a group, exit when the whole group
-    /// has reached them
-    #[arg(short = 'e', long)]
-    pub exit_at_end: bool,
-    /// Do not show records of open and aborted transactions
-    #[arg(long)]
-    pub read_committed: bool,
-    /// Print the records inside each aggregate of the Kinesis Producer Library (KPL)
-    #[arg(long)]
-    pub unpack_kpl: bool,
-    #[command(flatten)]
-    pub decoding: DecodeArgs,
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
-    const CONNECTION: [&str; 3] = ["--bootstrap-server", "--command-config", "--timeout"];
+    const CONNECTION: [&str; 4] = ["--bootstrap-server", "--command-config", "--profile", "--timeout"];
 
     /// Every command at every depth with its full name, after clap has propagated the global options.
-    fn commands() -> Vec<(String, clap::Command)> {
-        let mut root = Cli::command();
+    pub(super) fn commands() -> Vec<(String, clap::Command)> {
+        let mut root = command();
         root.build();
         let (mut pending, mut all) = (vec![("weir".to_owned(), root)], Vec::new());
         while let Some((name, command)) = pending.pop() {

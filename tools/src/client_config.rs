@@ -10,9 +10,8 @@ use protocol::bounds::CLIENT_CONNECT_TIMEOUT;
 use wire::client::{ClientSecurity, SecurityError, with_java_names, without_files};
 
 use crate::cli::Target;
-use crate::output::Format;
 
-const BOOTSTRAP: &str = "127.0.0.1:9092";
+pub(crate) const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest time that an interactive user waits for a connection.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -20,14 +19,13 @@ const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// Reads the settings for a second cluster from a file, ignoring the command line.
 pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
     let command_config = Some(path.to_owned());
-    of(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })
+    of(&Target { command_config, ..Target::default() })
 }
 
 /// Like `of_file`, but the file must name its brokers.
 pub(crate) fn of_other_cluster(path: &Path) -> Result<ClientConfig, String> {
     let command_config = Some(path.to_owned());
-    let (config, values) =
-        with_values(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })?;
+    let (config, values) = with_values(&Target { command_config, ..Target::default() })?;
     values
         .contains_key("bootstrap.servers")
         .then_some(config)
@@ -50,24 +48,28 @@ pub(crate) fn with_values(target: &Target) -> Result<(ClientConfig, BTreeMap<Str
         Some(path) => read(path)?,
         None => File::default(),
     };
-    let bootstrap = target.bootstrap.clone().or(file.bootstrap).unwrap_or_else(|| BOOTSTRAP.to_owned());
-    let bootstrap: Vec<String> =
-        bootstrap.split(',').map(|a| a.trim().to_owned()).filter(|a| !a.is_empty()).collect();
-    let is_address = |a: &String| a.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if let Some(bad) = bootstrap.iter().find(|a| !is_address(a)) {
-        return Err(format!("invalid address {bad:?}; expected host:port, e.g. -b 127.0.0.1:9092"));
-    }
-    if bootstrap.is_empty() {
-        return Err("no bootstrap broker given; use -b host:port".to_owned());
-    }
-    let requested = target.timeout.map(|seconds| Duration::from_secs(seconds.max(1)));
-    let timeout = requested.or(file.timeout).unwrap_or(TIMEOUT);
+    let bootstrap =
+        addresses(target.bootstrap.as_deref().or(file.bootstrap.as_deref()).unwrap_or(BOOTSTRAP))?;
+    let timeout = target.timeout.or(file.timeout).unwrap_or(TIMEOUT);
     let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
     let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
     Ok((
         ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security },
         file.values,
     ))
+}
+
+/// Parses a list of brokers.
+pub(crate) fn addresses(list: &str) -> Result<Vec<String>, String> {
+    let all: Vec<String> = list.split(',').map(|a| a.trim().to_owned()).filter(|a| !a.is_empty()).collect();
+    let is_address = |a: &String| a.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if let Some(bad) = all.iter().find(|a| !is_address(a)) {
+        return Err(format!("invalid address {bad:?}; expected host:port, e.g. -b 127.0.0.1:9092"));
+    }
+    if all.is_empty() {
+        return Err("no bootstrap broker given; use -b host:port".to_owned());
+    }
+    Ok(all)
 }
 
 /// The settings used from a file. Others are ignored, because producers and consumers share such files.
@@ -151,8 +153,7 @@ mod tests {
         Target {
             bootstrap: bootstrap.map(str::to_owned),
             command_config: file.map(Path::to_owned),
-            format: Format::Table,
-            timeout: None,
+            ..Target::default()
         }
     }
 

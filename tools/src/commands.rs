@@ -15,6 +15,7 @@ pub mod group;
 pub mod mirror;
 pub mod partition;
 pub mod produce;
+pub(crate) mod profile;
 pub mod quota;
 mod restore;
 pub mod schema;

@@ -6,8 +6,10 @@ pub mod commands;
 mod copied_batch;
 mod mirror_maker;
 pub mod output;
+mod profiles;
 pub mod progress;
 pub mod server;
+mod user_files;
 
 use std::io::Write;
 
@@ -18,13 +20,18 @@ use crate::cli::{AuditCommand, Command, ConsumeArgs, ProduceArgs, RegistryOption
 use crate::commands::schema::connection::Settings;
 use crate::commands::{
     acl, audit, broker, cluster, completions, config, configuration, consume, controller, delivery, function,
-    group, mirror, partition, produce, quota, schema, security, storage, token, topic, transaction, user,
+    group, mirror, partition, produce, profile, quota, schema, security, storage, token, topic, transaction,
+    user,
 };
-use crate::output::{Format, Output};
+use crate::output::Output;
 
 /// Runs a command to completion. The error is a message for the user and may have several lines.
-pub fn run(cli: cli::Cli) -> Result<(), String> {
-    match cli.command {
+pub fn run(cli::Cli { mut command }: cli::Cli) -> Result<(), String> {
+    if !matches!(command, Command::Profile(_)) {
+        command.target_mut().map_or(Ok(()), profiles::apply)?;
+    }
+    match command {
+        Command::Profile(args) => write(&args.target, profile::run(&args.target, args.command)?),
         Command::Server(args) => server::run(&args),
         Command::Completions { shell } => completions::write(shell),
         Command::Consume(args) => write_records(args),
@@ -51,10 +58,7 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
             show(&target, move |client| Box::new(mirror::run(client, wait_limit, args.command)))
         }
         Command::Delivery(args) => manage_deliveries(*args),
-        Command::Function(cli::FunctionCommand::Run(args)) => {
-            let config = client_config::of(&args.target())?;
-            block_on(move |host| Box::new(function::run(Client::new(host, &config, false), *args)))
-        }
+        Command::Function(args) => manage_functions(args),
         Command::Configuration(args) => {
             show(&args.target, |client| Box::new(configuration::run(client, args.command)))
         }
@@ -80,16 +84,34 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
 /// Only this command may auto-create a topic with its metadata request.
 fn produce_records(args: ProduceArgs) -> Result<(), String> {
     let (config, registry) = with_registry(&args.target, &args.encoding.registry)?;
-    let format = args.target.format;
+    let target = args.target.clone();
+    let creates = !target.is_dry_run;
     let summary =
-        block_on(move |host| Box::new(produce::run(Client::new(host, &config, true), registry, args)))?;
-    write(format, &summary)
-        .map_err(|error| format!("{error}; the records were written, so do not send them again"))
+        block_on(move |host| Box::new(produce::run(Client::new(host, &config, creates), registry, args)))?;
+    let advice = if target.is_dry_run { "" } else { "; the records were written, so do not send them again" };
+    write(&target, summary).map_err(|error| format!("{error}{advice}"))
 }
 
 fn write_records(args: ConsumeArgs) -> Result<(), String> {
     let (config, registry) = with_registry(&args.target, &args.decoding.registry)?;
     block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), registry, args)))
+}
+
+fn manage_functions(cli::FunctionArgs { target, command }: cli::FunctionArgs) -> Result<(), String> {
+    match command {
+        cli::FunctionCommand::List => show(&target, |client| Box::new(function::show::list(client))),
+        cli::FunctionCommand::Describe { name } => {
+            show(&target, |client| Box::new(function::show::describe(client, name)))
+        }
+        cli::FunctionCommand::Run(args) => {
+            let (config, registry) = with_registry(&target, &args.registry)?;
+            let shown = target.clone();
+            let preview = block_on(move |host| {
+                Box::new(function::run(Client::new(host, &config, false), target, registry, *args))
+            })?;
+            preview.map_or(Ok(()), |output| write(&shown, output))
+        }
+    }
 }
 
 fn manage_deliveries(cli::DeliveryArgs { target, command }: cli::DeliveryArgs) -> Result<(), String> {
@@ -103,11 +125,12 @@ fn manage_deliveries(cli::DeliveryArgs { target, command }: cli::DeliveryArgs) -
     show(&target, move |client| Box::new(delivery::run(client, wait_limit, command)))
 }
 
-/// Connects only to the registry.
+/// Connects to the cluster only to find its registry.
 fn manage_schemas(args: SchemaArgs) -> Result<(), String> {
     let (_, registry) = with_registry(&args.target, &args.registry)?;
-    let output = block_on(move |host| Box::new(schema::run(host, registry, args.command)))?;
-    write(args.target.format, &output)
+    let is_dry_run = args.target.is_dry_run;
+    let output = block_on(move |host| Box::new(schema::run(host, registry, args.command, is_dry_run)))?;
+    write(&args.target, output)
 }
 
 fn with_registry(target: &Target, option: &RegistryOption) -> Result<(ClientConfig, Settings), String> {
@@ -120,7 +143,7 @@ fn with_registry(target: &Target, option: &RegistryOption) -> Result<(ClientConf
 fn verify_audit(target: &Target, command: AuditCommand) -> Result<(), String> {
     let AuditCommand::Verify { files, topic, contains } = command;
     match topic {
-        None => write(target.format, &audit::verify(&files, contains.as_deref())?),
+        None => write(target, audit::verify(&files, contains.as_deref())?),
         Some(topic) => show(target, move |client| {
             Box::new(async move { audit::verify_topic(&client, &topic, contains.as_deref()).await })
         }),
@@ -130,7 +153,7 @@ fn verify_audit(target: &Target, command: AuditCommand) -> Result<(), String> {
 /// Runs `weir security`, which needs no cluster.
 fn make_secure(command: cli::security::SecurityCommand) -> Result<(), String> {
     let output = block_on(move |host| Box::new(async move { security::run(&host, command) }))?;
-    write(Format::Table, &output)
+    write(&Target::default(), output)
 }
 
 type Shown = Box<dyn Future<Output = Result<Output, String>> + Send>;
@@ -138,12 +161,16 @@ type Shown = Box<dyn Future<Output = Result<Output, String>> + Send>;
 /// Runs a command and prints its output.
 fn show(target: &Target, command: impl FnOnce(Client) -> Shown + Send + 'static) -> Result<(), String> {
     let config = client_config::of(target)?;
-    let output = block_on(move |host| command(Client::new(host, &config, false)))?;
-    write(target.format, &output)
+    let is_dry_run = target.is_dry_run;
+    let output = block_on(move |host| command(Client::new(host, &config, false).with_dry_run(is_dry_run)))?;
+    write(target, output)
 }
 
-fn write(format: Format, output: &Output) -> Result<(), String> {
-    let written = output.write(format, &mut std::io::stdout().lock());
+fn write(target: &Target, mut output: Output) -> Result<(), String> {
+    if target.is_dry_run {
+        output.note_dry_run();
+    }
+    let written = output.write(target.format, &mut std::io::stdout().lock());
     for note in output.notes() {
         let _ = writeln!(std::io::stderr(), "{note}");
     }

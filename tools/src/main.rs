@@ -2,10 +2,8 @@
 
 use std::io::Write;
 
-use clap::Parser;
-
 fn main() {
-    let failure = match tools::cli::Cli::try_parse() {
+    let failure = match tools::cli::parse(std::env::args_os()) {
         Ok(cli) => tools::run(cli).err(),
         Err(usage) if usage.use_stderr() => usage.exit(),
         // For `--help` and `--version`, clap's `exit` would ignore a failed write.

@@ -52,6 +52,17 @@ use plan::Plan;
 /// Signals all tasks to save their progress and stop.
 type Stopping = Arc<AtomicBool>;
 
+/// Checks the file, and shows the flows that `run` would start.
+pub(crate) fn preview(file: &Path, clusters: &[String]) -> Result<crate::output::Output, String> {
+    let plan = Plan::read(file, clusters)?;
+    let mut output = crate::output::Output::new(&["source", "target"]);
+    for flow in plan.flows {
+        output.row(vec![flow.source.alias.into(), flow.target.alias.into()]);
+    }
+    output.remarks.notes = plan.notes;
+    Ok(output)
+}
+
 /// Replicates until a signal arrives. `clusters` limits the target clusters, like MirrorMaker's `--clusters`. Serves
 /// metrics at `metrics_address`, if given.
 pub(crate) async fn run(

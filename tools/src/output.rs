@@ -19,9 +19,10 @@ pub fn check_write(error: Option<&std::io::Error>) -> Result<(), String> {
 }
 
 /// `-o`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// Aligned columns.
+    #[default]
     Table,
     /// JSON.
     Json,
@@ -120,6 +121,10 @@ impl Output {
         self.remarks.note(text);
     }
 
+    pub fn note_dry_run(&mut self) {
+        self.note("this was a dry run; nothing was changed");
+    }
+
     pub fn notes(&self) -> &[String] {
         &self.remarks.notes
     }
@@ -178,6 +183,17 @@ impl Output {
         let body = self.rows.iter().map(cells);
         write_aligned(&head.into_iter().chain(body).collect::<Vec<_>>(), out)
     }
+}
+
+/// Several tables as one text. Omits those of the `others` that have no rows.
+pub(crate) fn tables(first: &Output, others: &[Output]) -> String {
+    let table = |output: &Output| {
+        let mut text = Vec::new();
+        output.write(Format::Table, &mut text).expect("a vector accepts all bytes");
+        String::from_utf8_lossy(&text).into_owned()
+    };
+    let shown = [first].into_iter().chain(others.iter().filter(|it| !it.is_empty()));
+    shown.map(table).collect::<Vec<_>>().join("\n")
 }
 
 fn heading(name: &str) -> String {

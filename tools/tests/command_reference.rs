@@ -6,8 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use clap::{Arg, ArgAction, Command, CommandFactory};
-use tools::cli::Cli;
+use clap::{Arg, ArgAction, Command};
 
 const PAGE: &str = "docs/reference/commands.md";
 
@@ -15,21 +14,21 @@ const INTRODUCTION: &str = "\
 # Commands
 
 This page lists every `weir` command with its arguments and options. `weir COMMAND --help` prints the same
-descriptions, and `weir --version` prints the version. See also the [settings](settings.md) of a node and the
-[index](../README.md) of the manual.
+descriptions, and `weir --version` prints the version. See also the [rules of all commands](../guides/command-line.md),
+the [settings](settings.md) of a node and the [index](../README.md) of the manual.
 
 <!-- Generated from tools/src/cli by `make settings`. Do not edit. -->
 ";
 
 fn page() -> String {
-    let mut root = Cli::command();
+    let mut root = tools::cli::command();
     root.build();
     let common = common_options(&root);
 
     let mut page = INTRODUCTION.to_owned();
     write_subcommands(&mut page, "weir", &root);
     page.push_str("\n## Common options\n");
-    page.push_str("The commands that connect to a cluster accept these options, also after a subcommand.\n");
+    page.push_str("The commands that connect to a cluster accept these options, in any place.\n");
     write_arguments(&mut page, &common);
     for command in subcommands(&root) {
         write_command(&mut page, "weir", command, &common);

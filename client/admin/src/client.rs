@@ -35,6 +35,9 @@ pub struct Client {
     pub host: Host,
     pub cluster: Cluster,
     pub timeout: Duration,
+    /// The operations behind the `--dry-run` of a command only check their change. A request that a caller builds
+    /// itself is sent as it is.
+    pub is_dry_run: bool,
     bootstrap: Vec<String>,
 }
 
@@ -64,13 +67,17 @@ impl Client {
     pub fn with_options(host: Host, bootstrap: Vec<String>, options: ClusterOptions) -> Client {
         let timeout = options.node.request_timeout;
         let cluster = Cluster::new(&host, bootstrap.iter().cloned(), options);
-        Client { host, cluster, timeout, bootstrap }
+        Client { host, cluster, timeout, is_dry_run: false, bootstrap }
+    }
+
+    pub fn with_dry_run(self, is_dry_run: bool) -> Client {
+        Client { is_dry_run, ..self }
     }
 
     /// A client with its own connections that also retries refused ones, for work that must survive a broker restart.
     pub fn reconnecting(&self) -> Client {
         let options = ClusterOptions { retry_unconnected: true, ..self.cluster.options().clone() };
-        Client::with_options(self.host.clone(), self.bootstrap.clone(), options)
+        Client::with_options(self.host.clone(), self.bootstrap.clone(), options).with_dry_run(self.is_dry_run)
     }
 
     pub fn bootstrap(&self) -> &[String] {
@@ -81,7 +88,7 @@ impl Client {
     pub fn with_timeout(&self, timeout: Duration) -> Client {
         let mut options = self.cluster.options().clone();
         options.node.request_timeout = timeout;
-        Client::with_options(self.host.clone(), self.bootstrap.clone(), options)
+        Client::with_options(self.host.clone(), self.bootstrap.clone(), options).with_dry_run(self.is_dry_run)
     }
 
     /// The time-out in milliseconds, for request fields.

@@ -1,4 +1,5 @@
-//! Parses times and durations on the command line, including the formats of Kafka's tools.
+//! Parses times and durations in the formats of stored settings and of Kafka's tools. For what users type, `units`
+//! and `position` add further forms.
 //!
 //!     2026-11-24T10:00:00.000Z   2026-11-24T10:00+01:00   2026-11-24   @1795514400000     UTC unless it says otherwise
 //!     P7D   PT1H30M   90m   36h   7d                                                      ISO 8601, or a number and a unit

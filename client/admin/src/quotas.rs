@@ -18,6 +18,7 @@ pub fn parse_change(text: &str) -> Result<OpData, AdminError> {
         )
     };
     let (key, value) = text.split_once('=').ok_or_else(wrong)?;
+    let value = crate::units::setting(key.trim(), value)?;
     let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
     Ok(OpData { key: Str::from(key.trim()), value: value.ok_or_else(wrong)?, ..Default::default() })
 }
@@ -29,8 +30,11 @@ pub fn removal(name: &str) -> OpData {
 
 pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<(), AdminError> {
     let entry = EntryData { entity, ops, ..Default::default() };
-    let request =
-        AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
+    let request = AlterClientQuotasRequest {
+        entries: vec![entry],
+        validate_only: client.is_dry_run,
+        ..Default::default()
+    };
     let response = client.call_controller(&request).await?;
     for entry in &response.entries {
         check("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;

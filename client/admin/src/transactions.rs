@@ -19,6 +19,9 @@ pub const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
 pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, AdminError> {
     // InitProducerId would create an id that does not exist.
     let (_, before) = coordinators::describe(client, id).await?;
+    if client.is_dry_run {
+        return Ok(before);
+    }
     let request = InitProducerIdRequest {
         transactional_id: Some(before.transactional_id.clone()),
         // The producer's own time-out may exceed a `transaction.max.timeout.ms` that was lowered since.

@@ -16,6 +16,7 @@ use wire::{new_salt, salted_password};
 use crate::client::Client;
 use crate::error::{check, check_resource};
 use crate::pasted;
+use crate::permissions::{self, Operation};
 use crate::{AdminError, ErrorKind, access_keys, acls, deliveries};
 
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
@@ -124,6 +125,9 @@ async fn alter(
     name: &str,
     request: AlterUserScramCredentialsRequest,
 ) -> Result<(), AdminError> {
+    if client.is_dry_run {
+        return permissions::check_cluster(client, Operation::Alter).await;
+    }
     let response = client.call_controller(&request).await?;
     let what = format!("user {name}");
     response

@@ -1,12 +1,14 @@
 //! Creates the schema registry of a broker, and opens its port if `weir.registry.address` is set.
 
 use std::io::ErrorKind;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use admin::service::RegistryPort;
 use broker::Broker;
 use gateway::Links;
 use registry::{ListenerConfig, Registry, RegistryContext, Threads};
+use schemas::compatibility::Level;
 use security::{HttpUsers, REGISTRY_CLIENT_ID, REGISTRY_LISTENER};
 
 use super::access;
@@ -42,16 +44,19 @@ pub fn registry_of(broker: &Arc<Broker>, threads: Threads) -> Option<Arc<Registr
             .expect("the broker has started with these settings"),
         audit_log: config.audit_log.clone(),
         is_served: !config.server.string(ADDRESS).is_empty(),
+        default_level: Level::from_name(&config.server.string("weir.registry.compatibility.level"))
+            .unwrap_or_default(),
         threads,
     };
     Some(Registry::new(&broker.host, context, || links.own_client(&image, BROKER_WAIT)))
 }
 
-/// With `is_optional`, a busy port is only a warning.
+/// With `is_optional`, a busy port is only a warning. Commands find the registry through `opened`.
 pub(super) async fn serve(
     broker: &Broker,
     registry: &Arc<Registry>,
     is_optional: bool,
+    opened: &OnceLock<RegistryPort>,
 ) -> Result<(), NodeError> {
     let (host, config) = (&broker.host, &broker.config);
     let address = config.server.string(ADDRESS);
@@ -70,6 +75,7 @@ pub(super) async fn serve(
     };
     match registry::serve(registry, listener).await {
         Ok(bound) => {
+            opened.get_or_init(|| RegistryPort { address: bound, is_tls: scheme == "https" });
             tracing::info!(target: LOG_TARGET, "schema registry at {scheme}://{bound}");
             if scheme == "http" && methods.user.is_none() && !bound.ip().is_loopback() {
                 tracing::warn!(

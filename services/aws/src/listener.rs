@@ -31,7 +31,7 @@ use crate::{firehose, kinesis, lambda, msk, scaling};
 
 /// In the audit log, and in the prefix `listener.name.aws.`.
 pub const LISTENER: &str = "AWS";
-pub const CLIENT_ID: &str = "weir-aws";
+pub const CLIENT_ID: &str = security::AWS_CLIENT_ID;
 /// 10 MiB of records take 14 MiB as JSON.
 const PUT_BYTES_MAX: usize = 16 << 20;
 const OTHER_BYTES_MAX: usize = 256 << 10;
@@ -172,6 +172,7 @@ impl Site {
             address: peer.address,
             listener: LISTENER.to_owned(),
             operation,
+            only_validates: false,
         };
         let request = Request {
             user,
@@ -183,6 +184,9 @@ impl Site {
             encoding,
             arguments,
         };
+        if api == Api::Kinesis {
+            request.user.check_kinesis()?;
+        }
         match api {
             Api::Kinesis if moves_records => kinesis::move_records(request).await,
             Api::Firehose if is_put => Ok(Reply::Value(200, firehose::put(request).await?)),

@@ -49,6 +49,9 @@ pub trait LocalBroker: Send + Sync {
     /// The committed end of a log after all appends that have passed an earlier gate. None unless this broker leads.
     fn durable_end(&self, partition: PartitionId) -> BoxFuture<'_, Option<i64>>;
 
+    /// When the log directory of this broker was formatted.
+    fn formatted_ms(&self) -> BoxFuture<'_, Option<i64>>;
+
     fn is_ready(&self) -> bool;
 
     fn reboot(&self);
@@ -67,6 +70,8 @@ pub struct Store {
     pub audit_log: Option<Arc<AuditLog>>,
     /// When the last successful request for the controller's offset was sent.
     pub caught_up: tokio::sync::Mutex<Instant>,
+    /// Set when the schema registry of this broker has opened its port.
+    pub registry_port: std::sync::OnceLock<admin::service::RegistryPort>,
 }
 
 /// Computes a transaction from an image. It runs again after a concurrent change.

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use metadata::acls::{Authorizer, Requester, authorize};
+use metadata::Image;
+use metadata::acls::{Authorizer, Requester, authorize, services};
+use metadata::documents::Transaction;
 use serde_json::Value;
 use wire::{Operation, Principal, Resource};
 
@@ -18,6 +20,8 @@ pub(crate) struct User {
     pub(crate) listener: String,
     /// The name of the request in the audit log.
     pub(crate) operation: String,
+    /// `update` checks its change, but does not make it.
+    pub(crate) only_validates: bool,
 }
 
 impl User {
@@ -39,6 +43,27 @@ impl User {
             operation.name()
         );
         self.audit_refusal(operation, resource);
+        Kind::Denied.fail(message)
+    }
+
+    pub(crate) fn check_kinesis(&self) -> Result<()> {
+        let requester = Requester { principal: &self.principal, address: self.address };
+        let authorizer = &self.store.authorizer;
+        if *authorizer == Authorizer::None
+            || !services::is_denied(
+                &self.store.image().acls,
+                authorizer,
+                requester,
+                Operation::All,
+                services::KINESIS,
+            )
+        {
+            return Ok(());
+        }
+        let resource = format!("TOPIC:{}", services::KINESIS);
+        let message =
+            format!("{} is not authorized: a DENY ACL for {resource} excludes Kinesis", self.principal);
+        self.audit_refusal(Operation::All, resource);
         Kind::Denied.fail(message)
     }
 
@@ -68,6 +93,10 @@ impl User {
     /// Changes documents. A change with an unknown outcome is audited too.
     pub(crate) async fn update(&self, details: Value, decide: Decide<'_>) -> Result<()> {
         self.store.catch_up().await?;
+        if self.only_validates {
+            let validate = &mut |image: &Image| Ok(Transaction { only_validates: true, ..decide(image)? });
+            return self.store.update(validate).await;
+        }
         let result = self.store.update(decide).await;
         if result.as_ref().err().is_none_or(|error| error.kind == Kind::Unavailable) {
             self.audit(details);

@@ -229,6 +229,7 @@ fn unregister_removed_controllers(tools: &mut Tools, broker: &Broker) {
     unregister("2").out();
     assert_ne!(unregister("2").code, 0, "the registration is gone");
     assert_ne!(unregister("4").code, 0, "the controller is active");
+    stdout(&broker.weir(&["controller", "unregister", "3", "--dry-run"]));
     stdout(&broker.weir(&["controller", "unregister", "3"]));
     for (id, reason) in [("3", "CONTROLLER_ID_NOT_REGISTERED"), ("4", "it is a voter")] {
         let refused = broker.weir(&["controller", "unregister", id]);
@@ -244,6 +245,8 @@ fn a_controller_is_added_by_its_id_and_one_that_lost_its_disk_is_replaced() {
     WAIT.until("the fourth observes", || {
         broker.controllers()?.iter().find(|(id, votes, _)| *id == 4 && !votes).map(drop)
     });
+    stdout(&broker.weir(&["controller", "create", "4", "--dry-run"]));
+    stdout(&broker.weir(&["controller", "delete", "3", "--dry-run"]));
     let added = stdout(&broker.weir(&["controller", "add", "4", "-o", "json"]));
     assert!(added.contains(&nodes[3].directory_id()), "{added}");
     broker.wait_for_voters(&[1, 2, 3, 4]);

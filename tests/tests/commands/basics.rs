@@ -38,7 +38,9 @@ fn topics_are_created_shown_and_deleted() {
     assert_eq!(listed.as_array().map(Vec::len), Some(1));
     assert_eq!(listed[0]["id"], created[0]["id"]);
     let described = stdout(&node.weir(&["topic", "describe", "orders"]));
-    assert_eq!(described.lines().count(), 4, "a head and three partitions: {described}");
+    let (partitions, configs) = described.split_once("\n\n").unwrap();
+    assert_eq!(partitions.lines().count(), 4, "a head and three partitions: {described}");
+    assert_eq!(configs, "TOPIC   CONFIG        VALUE\norders  retention.ms  1000\n");
     let unknown = node.weir(&["topic", "describe", "nothing"]);
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("does not exist"), "{unknown:?}");
     stdout(&node.weir(&["topic", "delete", "orders"]));
@@ -57,7 +59,7 @@ fn produce_writes_nothing_after_a_line_that_is_too_long() {
     stdout(&node.weir(&["topic", "create", "t", "-p", "3"]));
     let before: String = (0..10).map(|n| format!("{n}:before\n")).collect();
     let after: String = (0..1000).map(|n| format!("{n}:after\n")).collect();
-    let sent = produce(&node, &["t", "-k", ":"], &format!("{before}{}\n{after}", "x".repeat(2 << 20)));
+    let sent = produce(&node, &["t", "-k", ":"], &format!("{before}k:{}\n{after}", "x".repeat(2 << 20)));
     assert!(String::from_utf8_lossy(&sent.stderr).contains("MESSAGE_TOO_LARGE"), "{sent:?}");
     let consumed = stdout(&node.weir(&["consume", "t", "--from", "earliest", "--exit-at-end"]));
     assert_eq!((consumed.matches("before").count(), consumed.lines().count()), (10, 10), "{consumed}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tests::command::{stdout, weir_json, weir_with_input};
 use tests::process::{CLUSTER_ID, Node};
-use tests::wait::{Wait, ensure};
+use tests::wait::{WAIT, Wait, ensure};
 
 /// What a command that must fail shows, and says.
 fn failed(node: &Node, args: &[&str]) -> (String, String) {
@@ -75,6 +75,8 @@ fn unhealthy_partitions_are_listed_only_while_a_broker_is_down() {
     let said = node_weir_says(&nodes[0], &["partition", "list", "--unavailable", "--at-min-isr"], 2);
     assert!(said.contains("cannot be used with"), "{said}");
 
+    let (health, _) = failed(&nodes[0], &["cluster", "health"]);
+    assert!(health.contains("3 is down") && health.contains("1 unavailable (such as alone-0)"), "{health}");
     let brokers = weir_json(&nodes[0].bootstrap(), &["broker", "list"]);
     assert_eq!(column(&brokers, "fenced"), [false, false, true]);
     assert_eq!(column(&brokers, "out_of_sync"), [0, 0, 4]);
@@ -88,6 +90,9 @@ fn unhealthy_partitions_are_listed_only_while_a_broker_is_down() {
     assert_eq!((&waited[0]["replicas"], &waited[0]["in_sync"]), (&json!(4), &json!(4)));
     assert_eq!(listed(&nodes[2], "--under-replicated"), Vec::<Value>::new());
 
+    WAIT.until("the cluster is healthy", || nodes[0].weir(&["cluster", "health"]).status.success());
+    let planned = weir_json(&nodes[0].bootstrap(), "partition elect preferred --all --dry-run");
+    assert_eq!(column(&planned, "topic"), ["pair", "safe", "tight"]);
     let elected = weir_json(&nodes[0].bootstrap(), &["partition", "elect", "preferred", "tight", "safe:0"]);
     assert_eq!(column(&elected, "result"), ["elected", "elected"]);
     let elected =

@@ -237,6 +237,8 @@ fn dead_letters_are_sent_again_after_a_correction() {
     rig.wait_for("d", &[1]);
     WAIT.until("the dead letter is counted", || rig.describe("d")["dead_letters"] == 1);
     rig.change("alter d --jq {n:(.n|tonumber)}");
+    rig.run("delivery resend d --dry-run").out();
+    assert_eq!(rig.change("resend d --cancel"), "unchanged running");
     assert_eq!(rig.change("resend d"), "resent running");
     rig.wait_for("d", &[1, 2]);
     assert_eq!(rig.change("resend d --cancel"), "unchanged running");
@@ -254,6 +256,7 @@ fn a_skipped_record_is_a_problem_until_it_is_dismissed_also_after_a_restart() {
     rig.produce("{\"n\":1}\nnot JSON\n{\"n\":2}\n");
     WAIT.until_value("it stops", || rig.describe("d"), |it| it["stopped_records"][0]["offset"] == 1);
     rig.fails("delivery skip d --record clicks:0:2", "has not stopped at clicks:0:2");
+    rig.run("delivery skip d --dry-run").out();
     assert!(rig.run("delivery skip d").err.contains("clicks:0:1 goes to d.dead-letters"));
     rig.wait_for("d", &[1, 2]);
 
@@ -262,6 +265,8 @@ fn a_skipped_record_is_a_problem_until_it_is_dismissed_also_after_a_restart() {
     rig.node.launch();
     WAIT.until("the letter is counted", || rig.run("delivery list").err.contains("d: 1 dead letter waits"));
     assert_eq!(rig.node.sample(r#"weir_delivery_waiting_dead_letters{delivery="d"}"#), Some(1.0));
+    assert_eq!(rig.json("delivery dismiss d --dry-run")[0]["waiting_dead_letters"], 1);
+    assert_eq!(rig.change("resend d --cancel"), "unchanged paused");
     assert_eq!(rig.change("dismiss d"), "dismissed paused");
     WAIT.until_value("it has no problem", || rig.describe("d"), |it| it["problems"] == json!([]));
 }
@@ -333,5 +338,32 @@ fn a_file_of_settings_is_read_in_every_form() {
     assert!(
         !rig.fails(&format!("delivery alter d --file {broken}"), "line 2: expected NAME=VALUE")
             .contains("MIIE")
+    );
+}
+
+#[test]
+fn a_jq_expression_means_the_same_in_an_option_a_file_and_an_export() {
+    let rig = Rig::start();
+    let jq = "# Größe\n{n: \"\\(.a)\"}";
+    let create =
+        format!("delivery create d {} --from beginning --interval 5 --batch-bytes 1MiB", rig.to("d"));
+    rig.fails(&format!("{create} --jq="), "is empty");
+    rig.fails(&format!("{create} --jq @{}", rig.file("empty.jq", "\u{feff}# later\r\n")), "is empty");
+    rig.fails(&format!("{create} --file {}", rig.file("d", "# \\d\njq=\"\\(.a)\"")), "line 2: a backslash");
+    rig.run(&format!("{create} --jq @{}", rig.file("d.jq", jq))).out();
+    let settings = rig.describe("d")["settings"].take();
+    for (name, value) in [("jq", jq), ("from", "earliest"), ("interval", "5s"), ("batch.bytes", "1048576")] {
+        assert_eq!(settings[name], value);
+    }
+    for (how, bytes) in saved(jq) {
+        assert_eq!(
+            rig.change(&format!("alter d --jq @{}", rig.file("d.jq", bytes))),
+            "unchanged running",
+            "{how}"
+        );
+    }
+    let file = rig.run("delivery export d").out();
+    assert!(
+        weir_with_input(&rig.node.bootstrap(), "delivery apply d --file -", file).out().contains("unchanged")
     );
 }

@@ -27,7 +27,7 @@ fn an_unused_topic_is_recreated_and_one_with_offsets_keeps_them() {
     assert_eq!(partitions(&node), 5);
     assert_eq!(weir_json(&node.bootstrap(), &["topic", "repair"]), json!([]));
 
-    weir_json(&node.bootstrap(), &["topic", "delete", OFFSETS]);
+    weir_json(&node.bootstrap(), &["topic", "delete", OFFSETS, "--force"]);
     weir_json(&node.bootstrap(), &["topic", "create", OFFSETS, "-p", "1"]);
     let reset = ["group", "reset-offsets", "billing", "--topic", "orders", "--to-latest", "--execute"];
     weir_json(&node.bootstrap(), &reset);

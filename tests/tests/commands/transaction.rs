@@ -182,6 +182,7 @@ fn check_list_describe_and_fence(cli: &Cli) {
         "transaction abort -t t -p 0 --start-offset 0",
         "coordinator of transactional id \"open\"",
     );
+    cli.run("transaction abort open --dry-run").out();
     assert_eq!(cli.committed("t"), "", "the open transaction blocks the committed one");
     assert_eq!(cli.rows("transaction abort open", &["state_before", "fenced"]), json!([["Ongoing", true]]));
     assert_eq!(cli.committed("t"), "007\n");
@@ -206,6 +207,7 @@ fn check_hanging(cli: &Cli) {
     let abort = |offset: i64| format!("transaction abort -t h -p 0 --start-offset {offset}");
     cli.assert_fails(&abort(0), "can still add records");
     cli.run("transaction abort stray").out();
+    cli.run(&format!("{} --dry-run", abort(0))).out();
     assert_eq!(cli.rows(&abort(0), &["producer_id", "aborted"]), json!([[stray.id, true]]));
     cli.assert_fails(&abort(0), "no open transaction starts at offset 0 of h-0");
     cli.assert_fails(&abort(2), "it is not hanging");

@@ -336,7 +336,8 @@ fn contents(node: &Node) -> Value {
         rows.sort_by_key(Value::to_string);
         rows
     };
-    let topics = rows(&["topic", "list"], &["topic", "id", "partitions"]);
+    let mut topics = rows(&["topic", "list", "--internal"], &["topic", "id", "partitions"]);
+    topics.retain(|row| row["topic"].as_str().and_then(protocol::InternalTopic::of).is_none());
     let mut records = BTreeMap::new();
     for topic in topics.iter().map(|t| t["topic"].as_str().expect("a name").to_owned()) {
         let mut all = lines(&["consume", &topic, "--from", "earliest", "--exit-at-end"]);

@@ -137,7 +137,7 @@ fn commands_metrics_and_the_console_show_what_is_stored_where() {
             .ends_with("DIRTY-BYTES")
     );
     let plain = weir_json(&node.bootstrap(), "topic describe plain t")[0].clone();
-    assert_eq!(plain.as_object().unwrap().len(), 10, "the released fields: {plain}");
+    assert_eq!(plain.as_object().unwrap().len(), 14, "no fields of tiers: {plain}");
 
     assert_eq!(of_topic(node, "remotelogsizebytes"), Some(remote as f64));
     assert_eq!(of_topic(node, "remotecopybytes_total"), Some(remote as f64));
@@ -320,8 +320,8 @@ fn the_alerts_fire_only_for_lasting_problems() {
     if runtimes::have("promtool") {
         let mut command = runtimes::script();
         command.args(["promtool", "test", "rules"]);
-        command
-            .args(["tests/tiered_alerts.yaml", "tests/delivery_alerts.yaml"].map(|file| root().join(file)));
+        let subjects = ["tiered", "delivery", "placement"];
+        command.args(subjects.map(|subject| root().join(format!("tests/{subject}_alerts.yaml"))));
         let output = runtimes::output(command, b"");
         assert_eq!(output.code, 0, "{output:?}");
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use admin::pasted;
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::Target;
+use super::{DryRunByDefault, Target};
 
 #[derive(Debug, Args)]
 pub struct AclArgs {
@@ -64,9 +64,9 @@ pub enum AclPattern {
     Literal,
     /// All names with this prefix
     Prefixed,
-    /// Every literal, wildcard or prefixed ACL that applies to the name (list and remove only)
+    /// Every literal, wildcard or prefixed ACL that applies to the name (list and delete only)
     Match,
-    /// ACLs with exactly this name and any pattern type (list and remove only)
+    /// ACLs with exactly this name and any pattern type (list and delete only)
     Any,
 }
 
@@ -134,6 +134,7 @@ impl AclChangeArgs {
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
     /// List ACLs, optionally filtered by resource or principal
+    #[command(visible_alias = "describe")]
     List {
         #[command(flatten)]
         resources: AclResources,
@@ -141,11 +142,13 @@ pub enum AclCommand {
         #[arg(long, value_name = "PRINCIPAL")]
         principal: Option<String>,
     },
-    /// Add ACLs
+    /// Create ACLs
+    #[command(name = "create", alias = "add")]
     Add(AclChangeArgs),
-    /// Remove the ACLs that match all given options
+    /// Delete the ACLs that match all given options
+    #[command(name = "delete", alias = "remove")]
     Remove(AclChangeArgs),
-    /// Convert IAM policies for Amazon MSK to ACLs (a dry run without --execute)
+    /// Convert IAM policies for MSK, Kinesis and Firehose to ACLs (a dry run without --execute)
     Import {
         /// The policies of one IAM role or user, in JSON
         #[arg(value_name = "FILE", required = true)]
@@ -153,12 +156,17 @@ pub enum AclCommand {
         /// Principal that gets the ACLs, e.g. User:alice
         #[arg(long)]
         principal: String,
+        /// In a cluster policy, the role, user or account whose statements apply. Default: the only one
+        #[arg(long, value_name = "ARN")]
+        iam_principal: Option<String>,
         /// Name or ARN of the MSK cluster. Default: the only cluster that the policies allow connections to
         #[arg(long, value_name = "NAME")]
         cluster: Option<String>,
         /// Create the ACLs
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Check whether a principal may perform an operation, and show the ACL that decides it
     Check {

@@ -18,6 +18,8 @@ pub struct ClusterArgs {
 pub enum ClusterCommand {
     /// Show the cluster's id, its controller and its brokers
     Describe,
+    /// Check controllers, brokers, partitions, disks and services, and fail if the cluster is not healthy
+    Health,
     /// Show the leader of the controller quorum and the lag of each replica
     Quorum,
     /// Show finalized and supported feature levels, or set them
@@ -37,10 +39,20 @@ pub enum ClusterCommand {
         #[arg(short, long = "topic", value_name = "TOPIC", requires = "partitions")]
         topics: Vec<String>,
     },
-    /// Balance disk usage, traffic and leaders across brokers (a dry run without --execute)
+    /// Repair replicas and racks, and balance disk usage, traffic and leaders (a dry run without --execute)
     Rebalance(RebalanceArgs),
+    /// Show what the balancer does and why, what blocks it, and when it will be done
+    Balancer,
+    /// Keep the balancer from replacing the replicas of brokers that are down on purpose
+    Maintenance(super::MaintenanceArgs),
     /// Restart nodes one at a time, waiting until each is safe to stop and then until it is back in sync
     RollingRestart(RollingRestartArgs),
+    /// Scale a StatefulSet to the wanted number of brokers, until a signal. The Helm chart runs this command
+    #[command(arg = super::dry_run())]
+    Autoscale(super::AutoscaleArgs),
+    /// Begin the maintenance of a broker if a rollout is stopping its pod. The Helm chart runs this command
+    #[command(arg = super::dry_run())]
+    PreStop(super::PreStopArgs),
     /// Restore the topics, settings and group offsets of another cluster from tiered storage
     Restore(ClusterRestoreArgs),
     /// Estimate the brokers, CPU, memory, storage and cost that a load needs
@@ -59,6 +71,9 @@ pub enum ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum FeaturesCommand {
+    /// Show finalized and supported feature levels (the default)
+    #[command(visible_alias = "describe")]
+    List,
     /// Finalize feature levels atomically
     Set {
         /// Feature and level: a number, or a release for metadata.version. Level 0 disables a feature
@@ -80,8 +95,8 @@ pub struct RollingRestartArgs {
     #[arg(long = "node", value_name = "ID")]
     pub nodes: Vec<i32>,
     /// Time to wait between nodes, so that clients can reconnect
-    #[arg(long, value_name = "SECONDS", default_value_t = 3)]
-    pub pause: u64,
+    #[arg(long, value_name = "DURATION", value_parser = super::values::duration, default_value = "3s")]
+    pub pause: std::time::Duration,
     /// Only show the restart order and any problems
     #[arg(long)]
     pub dry_run: bool,
@@ -98,6 +113,8 @@ pub struct RebalanceArgs {
     pub execute: bool,
     #[command(flatten)]
     pub pace: MovePace,
+    #[command(flatten)]
+    pub preview: super::DryRunByDefault,
     /// Allowed deviation of a broker from its fair share
     #[arg(long, value_name = "PERCENT", default_value_t = admin::balance::TOLERANCE_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=100))]

@@ -43,6 +43,7 @@ impl From<EntityArg> for EntityKind {
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Show the configs that are set, and their sources
+    #[command(visible_alias = "list")]
     Describe {
         /// Type of the entity
         kind: EntityArg,
@@ -56,14 +57,18 @@ pub enum ConfigCommand {
         configs: Vec<String>,
     },
     /// Set configs; `name+=item` and `name-=item` change a list
+    #[command(visible_alias = "create", alias = "alter")]
     Set {
         /// Type of the entity
         kind: EntityArg,
         /// Name of the entity; for a broker, its id or `default`
         name: String,
-        /// Configs to set
+        /// Configs to set. Times and sizes may have a unit: retention.ms=7d
         #[arg(required = true, value_name = "NAME=VALUE")]
         configs: Vec<String>,
+        /// Also change a topic that a service of Weir owns
+        #[arg(long)]
+        force: bool,
         /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
@@ -77,6 +82,9 @@ pub enum ConfigCommand {
         /// Configs to delete
         #[arg(required = true, value_name = "CONFIG")]
         configs: Vec<String>,
+        /// Also change a topic that a service of Weir owns
+        #[arg(long)]
+        force: bool,
         /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,

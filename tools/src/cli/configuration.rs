@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{DryRunByDefault, Target, dry_run};
 
 #[derive(Debug, Args)]
 pub struct ConfigurationArgs {
@@ -19,16 +19,18 @@ pub enum ConfigurationCommand {
     /// List the stored revisions
     List,
     /// Store a properties file as the next revision of a configuration
+    #[command(name = "create", alias = "store", arg = dry_run())]
     Store {
         /// Name of the configuration
         name: String,
-        /// Properties file
+        /// Properties file, or `-` for standard input
         file: PathBuf,
         /// What the revision changes
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
     },
     /// Print the file of a revision
+    #[command(name = "describe", alias = "show")]
     Show {
         /// NAME:NUMBER, or NAME for the latest revision
         revision: String,
@@ -47,16 +49,21 @@ pub enum ConfigurationCommand {
         /// Apply it
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Show the effect of the previously applied revision, or return to it
     Rollback {
         /// Apply it
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Show who applied which changes, and when
     History,
     /// Delete a configuration that is not applied, with all its revisions
+    #[command(arg = dry_run())]
     Delete {
         /// Name of the configuration
         name: String,

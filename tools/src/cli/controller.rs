@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{ServerArgs, Target};
+use super::{DryRunByDefault, ServerArgs, Target, dry_run};
 
 #[derive(Debug, Args)]
 pub struct ControllerArgs {
@@ -16,7 +16,14 @@ pub struct ControllerArgs {
 pub enum ControllerCommand {
     /// List the controllers: voters and observers
     List,
+    /// Show the role, the address and the lag of a controller
+    Describe {
+        /// Node id of the controller. Default: all
+        #[arg(value_name = "NODE_ID")]
+        id: Option<i32>,
+    },
     /// Promote an observing controller to a voter
+    #[command(name = "create", alias = "add", arg = dry_run())]
     Add {
         /// Node id of the controller
         #[arg(value_name = "NODE_ID")]
@@ -32,6 +39,7 @@ pub enum ControllerCommand {
         no_wait: bool,
     },
     /// Remove a voter. If the controller is running, it becomes an observer
+    #[command(name = "delete", alias = "remove", arg = dry_run())]
     Remove {
         /// Node id of the controller
         #[arg(value_name = "NODE_ID")]
@@ -47,8 +55,11 @@ pub enum ControllerCommand {
         /// Change the quorum. Without it, the command only shows what may be lost
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Delete the registration of a controller that has been removed and stopped
+    #[command(arg = dry_run())]
     Unregister {
         /// Node id of the controller
         #[arg(value_name = "NODE_ID")]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use admin::deliveries::TRIAL_ROWS_MAX;
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{DryRunByDefault, Target, dry_run, values};
 use crate::commands::delivery::import;
 
 #[derive(Debug, Args)]
@@ -27,6 +27,11 @@ pub enum DeliveryCommand {
         /// Name of the delivery
         name: String,
     },
+    /// Print the settings of a delivery as a file for `weir delivery apply --file`
+    Export {
+        /// Name of the delivery
+        name: String,
+    },
     /// Change some settings of a delivery. Changing the source or the destination needs its secrets again. If you are
     /// neither its owner nor an administrator, a change other than --interval, --batch-bytes or --tasks needs --owner
     Alter {
@@ -42,11 +47,13 @@ pub enum DeliveryCommand {
     /// Create a delivery, or replace all its settings and secrets; safe to repeat. It never resets or resumes one
     Apply(DeliveryDefinitionArgs),
     /// Pause a delivery. It keeps its offsets
+    #[command(arg = dry_run())]
     Pause {
         /// Name of the delivery
         name: String,
     },
     /// Resume a paused or restored delivery
+    #[command(arg = dry_run())]
     Resume {
         /// Name of the delivery
         name: String,
@@ -55,14 +62,17 @@ pub enum DeliveryCommand {
     Reset {
         /// Name of the delivery
         name: String,
-        /// New position: earliest, latest, a time (2026-11-24T10:00:00Z), or group:NAME
+        /// New position: earliest, latest, an age (1h), a time (2026-11-24T10:00:00Z), or group:NAME
         #[arg(long, value_name = "POSITION")]
         from: String,
         /// Reset the delivery
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Deliver the dead letters that have not been sent again yet, and wait for the end
+    #[command(arg = dry_run())]
     Resend {
         /// Name of the delivery
         name: String,
@@ -71,11 +81,13 @@ pub enum DeliveryCommand {
         cancel: bool,
     },
     /// Mark the waiting dead letters as handled, without delivering them. They stay in their topic
+    #[command(arg = dry_run())]
     Dismiss {
         /// Name of the delivery
         name: String,
     },
     /// Make dead letters of the rejected records at which a delivery has stopped, so that it continues
+    #[command(arg = dry_run())]
     Skip {
         /// Name of the delivery
         name: String,
@@ -86,6 +98,7 @@ pub enum DeliveryCommand {
     /// Translate the JSON of a Kafka Connect sink connector to a definition
     Import(import::Args),
     /// Delete a delivery and its offsets. The delivered data and the dead-letter topic remain
+    #[command(arg = dry_run())]
     Delete {
         /// Name of the delivery
         name: String,
@@ -104,7 +117,7 @@ pub struct DeliveryWorkerArgs {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub threads: Option<u16>,
     /// Memory for batches. Each task reserves 4 MiB, and takes more while records wait
-    #[arg(long, value_name = "BYTES", default_value_t = 2 << 30)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size, default_value = "2GiB")]
     pub memory_bytes: u64,
     /// Directory with the files of granted credentials
     #[arg(long, value_name = "DIR")]
@@ -146,11 +159,11 @@ pub struct DeliveryDefinitionArgs {
     /// How long a batch waits after its first record, from 1s to 1h. Default: 60s
     #[arg(long, value_name = "DURATION")]
     pub interval: Option<String>,
-    /// Where a new or reset delivery starts: earliest, latest, a time (2026-11-24T10:00:00Z), or group:NAME for the
-    /// offsets of a consumer group. Default: latest
+    /// Where a new or reset delivery starts: earliest, latest, an age (1h), a time (2026-11-24T10:00:00Z), or
+    /// group:NAME for the offsets of a consumer group. Default: latest
     #[arg(long, value_name = "POSITION")]
     pub from: Option<String>,
-    /// A jq expression that filters and reshapes the values
+    /// A jq expression that filters and reshapes the values, or @FILE
     #[arg(long, value_name = "EXPRESSION")]
     pub jq: Option<String>,
     /// A function that changes the values first, as in Firehose: lambda+URL or function+URL
@@ -159,8 +172,8 @@ pub struct DeliveryDefinitionArgs {
     /// Number of tasks, which share the partitions. Default: 1
     #[arg(long, value_name = "COUNT")]
     pub tasks: Option<u32>,
-    /// Size at which a batch is written before its interval ends. Default: 33554432
-    #[arg(long, value_name = "BYTES")]
+    /// Size at which a batch is written before its interval ends. Default: 32MiB
+    #[arg(long, value_name = "SIZE", value_parser = values::size)]
     pub batch_bytes: Option<u64>,
     /// Topic for records that cannot be delivered. Default: NAME.dead-letters
     #[arg(long, value_name = "TOPIC")]
@@ -178,7 +191,7 @@ pub struct DeliveryDefinitionArgs {
     /// (password=env:VARIABLE); may be repeated
     #[arg(long = "secret", value_name = "NAME=SOURCE")]
     pub secrets: Vec<String>,
-    /// A properties file with settings and secrets. Options override it
+    /// A properties file with settings and secrets, or `-` for standard input. Options override it
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// Store the settings even if the destination fails its test or the delivery cannot run yet

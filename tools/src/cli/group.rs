@@ -1,8 +1,9 @@
 //! Options of `weir group`.
 
+use admin::position::Position;
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::Target;
+use super::{Target, dry_run, values};
 
 #[derive(Debug, Args)]
 pub struct GroupArgs {
@@ -36,12 +37,14 @@ pub enum GroupCommand {
     /// Reset the offsets of groups without members (a dry run without --execute)
     ResetOffsets(ResetArgs),
     /// Delete groups without members, including their offsets
+    #[command(arg = dry_run())]
     Delete {
         /// Group ids
         #[arg(required = true)]
         names: Vec<String>,
     },
     /// Delete the offsets of a group for topics that it is not subscribed to. A share group must have no members
+    #[command(arg = dry_run())]
     DeleteOffsets {
         /// Group id
         name: String,
@@ -89,6 +92,9 @@ pub struct ResetArgs {
     /// All topics for which the group has committed offsets, except the repartition topics of Kafka Streams
     #[arg(long, group = "what", conflicts_with = "topics")]
     pub all_topics: bool,
+    /// New position: earliest, latest, an offset, last:10, an age (1h), a time (2026-11-24T10:00:00Z), or group:NAME
+    #[arg(long, alias = "from", group = "where", value_name = "POSITION")]
+    pub to: Option<Position>,
     /// Reset to the earliest offset
     #[arg(long, group = "where")]
     pub to_earliest: bool,
@@ -108,8 +114,8 @@ pub struct ResetArgs {
     #[arg(long, group = "where", value_name = "TIME")]
     pub to_datetime: Option<String>,
     /// Reset to the first record that is at most this old, e.g. P7D, PT1H30M or 90m
-    #[arg(long, group = "where", value_name = "DURATION")]
-    pub by_duration: Option<String>,
+    #[arg(long, group = "where", value_name = "DURATION", value_parser = values::duration_ms)]
+    pub by_duration: Option<i64>,
     /// Commit the new offsets
     #[arg(long)]
     pub execute: bool,

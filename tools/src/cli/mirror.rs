@@ -1,10 +1,11 @@
 //! Options of `weir mirror`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{Target, dry_run, values};
 
 #[derive(Debug, Args)]
 pub struct MirrorArgs {
@@ -21,6 +22,7 @@ pub enum MirrorCommand {
     /// Copy ACLs and quotas from another cluster; safe to repeat
     Access(MirrorAccessArgs),
     /// Start copying topics and groups from another cluster, preserving offsets
+    #[command(arg = dry_run())]
     Create(MirrorCreateArgs),
     /// List mirrors with their sources and states
     List,
@@ -30,25 +32,31 @@ pub enum MirrorCommand {
         name: String,
     },
     /// Pause a mirror
+    #[command(arg = dry_run())]
     Pause {
         /// Name of the mirror
         name: String,
     },
     /// Resume a paused mirror
+    #[command(arg = dry_run())]
     Resume {
         /// Name of the mirror
         name: String,
     },
     /// Delete a mirror. Its topics remain, and are read-only until you delete their `weir.mirror` config
+    #[command(arg = dry_run())]
     Delete {
         /// Name of the mirror
         name: String,
     },
     /// Make mirrored topics writable once writes at the source have stopped. Clients continue at the same offsets
+    #[command(arg = dry_run())]
     Cutover(MirrorCutoverArgs),
     /// Replicate between any clusters like MirrorMaker 2, using its mm2.properties; runs until stopped
+    #[command(arg = dry_run())]
     Run(MirrorRunArgs),
     /// Undo a cutover: copy all newer records back to the source, at the same offsets
+    #[command(arg = dry_run())]
     Rollback(MirrorRollbackArgs),
     /// Compare mirrored topics with the source, batch by batch, and report the first difference
     Verify(MirrorVerifyArgs),
@@ -59,7 +67,7 @@ pub struct MirrorCreateArgs {
     /// Name of the mirror. Default: the name of the --from file without its extension
     pub name: Option<String>,
     /// Client properties file for the source cluster: bootstrap.servers, security.protocol, ssl.*, sasl.*
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "source-config", visible_alias = "from", value_name = "FILE")]
     pub from: PathBuf,
     /// Topics to copy, as a regular expression that matches the whole name; may be repeated
     #[arg(short, long = "topics", required = true, value_name = "PATTERN")]
@@ -80,7 +88,7 @@ pub struct MirrorCreateArgs {
 pub struct MirrorAccessArgs {
     /// Client properties file for the source cluster. Its user needs DESCRIBE on the cluster, and DESCRIBE_CONFIGS for
     /// quotas
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "source-config", visible_alias = "from", value_name = "FILE")]
     pub from: PathBuf,
     /// Also delete ACLs and quotas that the source does not have, except ACLs on the cluster resource
     #[arg(long)]
@@ -95,7 +103,7 @@ pub struct MirrorVerifyArgs {
     /// Name of the mirror
     pub name: String,
     /// Client properties file for the source cluster
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "source-config", visible_alias = "from", value_name = "FILE")]
     pub from: PathBuf,
     /// Only this topic; may be repeated
     #[arg(short, long = "topic", value_name = "TOPIC")]
@@ -126,7 +134,7 @@ pub struct MirrorRollbackArgs {
     /// Name of the mirror
     pub name: String,
     /// Client properties file for the source cluster. Its user needs permission to write
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "source-config", visible_alias = "from", value_name = "FILE")]
     pub from: PathBuf,
     /// Only this topic; may be repeated
     #[arg(short, long = "topic", value_name = "TOPIC")]
@@ -142,7 +150,12 @@ pub struct MirrorCutoverArgs {
     /// Name of the mirror
     pub name: String,
     /// Client properties file for the source cluster
-    #[arg(long, value_name = "FILE", required_unless_present = "source_is_lost")]
+    #[arg(
+        long = "source-config",
+        visible_alias = "from",
+        value_name = "FILE",
+        required_unless_present = "source_is_lost"
+    )]
     pub from: Option<PathBuf>,
     /// Cut over without the source. Records that were not copied yet are lost
     #[arg(long, conflicts_with = "from")]
@@ -155,10 +168,10 @@ pub struct MirrorCutoverArgs {
     /// cluster. Open transactions on these topics are aborted at the source, and their producers are fenced
     #[arg(long, requires = "from")]
     pub deny_writes: bool,
-    /// Seconds without a write at the source before its producers are considered stopped. Default: 5, or 1 with
+    /// Time without a write at the source before its producers are considered stopped. Default: 5s, or 1s with
     /// --deny-writes. If the mirror has forward.produce=true, producers that use this cluster need not stop
-    #[arg(long, value_name = "SECONDS")]
-    pub still: Option<u64>,
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    pub still: Option<Duration>,
     /// Do not wait until group offsets are copied
     #[arg(long)]
     pub without_groups: bool,

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{Target, dry_run};
 
 #[derive(Debug, Args)]
 pub struct QuotaArgs {
@@ -45,7 +45,10 @@ pub struct QuotaEntity {
 pub enum QuotaCommand {
     /// Show all quotas
     List,
+    /// Show the quotas of a user, a client id, an IP address or a topic
+    Describe(QuotaEntity),
     /// Set quotas
+    #[command(visible_alias = "create", alias = "alter", arg = dry_run())]
     Set {
         #[command(flatten)]
         entity: QuotaEntity,
@@ -55,6 +58,7 @@ pub enum QuotaCommand {
         quotas: Vec<String>,
     },
     /// Delete quotas
+    #[command(arg = dry_run())]
     Delete {
         #[command(flatten)]
         entity: QuotaEntity,

@@ -7,7 +7,7 @@ use clap::Args;
 pub struct BucketArgs {
     /// Location of the bucket, such as s3://bucket/prefix. Default: the brokers' weir.remote.storage.url.
     /// `weir cluster restore` accepts no other location
-    #[arg(long, value_name = "URL")]
+    #[arg(long = "bucket", visible_alias = "from", value_name = "URL")]
     pub from: Option<String>,
     /// Address of the object store. Default: the brokers' weir.remote.storage.endpoint
     #[arg(long, value_name = "URL")]
@@ -66,14 +66,15 @@ pub struct ClusterRestoreArgs {
     pub own: bool,
     /// With --own: fail if the latest point in time is older than this, such as 15m
     #[arg(long, value_name = "DURATION", requires = "own", conflicts_with = "time")]
-    pub max_age: Option<String>,
+    #[arg(value_parser = super::values::duration_ms)]
+    pub max_age: Option<i64>,
     /// With --dry-run: do not download the records to verify their checksums
     #[arg(long, requires = "dry_run")]
     pub skip_checksums: bool,
     /// Also restore the records that retention or delete-records removed within the grace period
     #[arg(long)]
     pub expired: bool,
-    /// Restore one consistent point in time: `latest`, or a time such as 2026-11-24T10:00:00Z
+    /// Restore one consistent point in time: `latest`, an age such as 1h, or a time such as 2026-11-24T10:00:00Z
     #[arg(long, value_name = "TIME")]
     pub time: Option<String>,
     /// With --time: restore this topic as far as the bucket has it, even if that is earlier; may be repeated

@@ -9,7 +9,7 @@ use schemas::compatibility::Level;
 use schemas::framing::SchemaId;
 use schemas::{Format, Guid};
 
-use super::Target;
+use super::{Target, dry_run};
 
 #[derive(Debug, Args)]
 pub struct SchemaArgs {
@@ -23,10 +23,9 @@ pub struct SchemaArgs {
 
 #[derive(Debug, Args)]
 pub struct RegistryOption {
-    /// URL of the schema registry. Default: schema.registry.url of --command-config, or http://127.0.0.1:8081
+    /// URL of the schema registry. Default: schema.registry.url of --command-config, or the registry of the cluster
     #[arg(long = "registry", global = true, env = "WEIR_SCHEMA_REGISTRY", hide_env_values = true)]
     #[arg(id = "registry", value_name = "URL", display_order = super::AFTER_OWN_OPTIONS - 1)]
-    #[allow(rustdoc::bare_urls)]
     pub url: Option<String>,
 }
 
@@ -51,8 +50,9 @@ pub enum SchemaCommand {
     },
     /// Print a schema
     #[command(group(ArgGroup::new("selection").args(["subject", "id"]).multiple(true).required(true)))]
+    #[command(name = "describe", alias = "show")]
     Show {
-        /// Subject name. With --id, it only selects the context
+        /// Subject name, or SUBJECT@VERSION. With --id, it only selects the context
         subject: Option<String>,
         /// Version number, also of a soft-deleted version
         #[arg(long, default_value = "latest")]
@@ -62,6 +62,7 @@ pub enum SchemaCommand {
         id: Option<SchemaId>,
     },
     /// Register a schema as the next version of a subject
+    #[command(name = "create", alias = "register", arg = dry_run())]
     Register(SchemaFileArgs),
     /// Check whether a schema is compatible with a subject, and fail if it is not
     Check {
@@ -85,8 +86,9 @@ pub enum SchemaCommand {
         file: Option<PathBuf>,
     },
     /// Delete a subject or one of its versions. Its records can still be decoded
+    #[command(arg = dry_run())]
     Delete {
-        /// Subject name
+        /// Subject name, or SUBJECT@VERSION
         subject: String,
         /// Delete only this version
         #[arg(long)]
@@ -96,6 +98,7 @@ pub enum SchemaCommand {
         permanent: bool,
     },
     /// Show or change the compatibility level
+    #[command(arg = dry_run())]
     Compatibility {
         /// Subject name. Default: the global level
         subject: Option<String>,
@@ -107,6 +110,7 @@ pub enum SchemaCommand {
         reset: bool,
     },
     /// Show or change the mode, which decides whether the registry accepts changes
+    #[command(arg = dry_run())]
     Mode {
         /// Subject name. Default: the global mode
         subject: Option<String>,
@@ -161,19 +165,21 @@ pub struct SchemaImportArgs {
 #[command(group(ArgGroup::new("encoded").multiple(true)))]
 #[command(group(ArgGroup::new("encoded_values").args(["encode", "value_schema"]).multiple(true)))]
 #[command(group(ArgGroup::new("encoded_keys").args(["encode_keys", "key_schema"]).multiple(true)))]
+#[command(group(ArgGroup::new("with_schemas").multiple(true)
+    .args(["encode", "encode_keys", "value_schema", "key_schema", "input"])))]
 pub struct EncodeArgs {
     /// Read values as JSON, and encode them with the latest schema of the subject TOPIC-value
     #[arg(long, group = "encoded")]
     pub encode: bool,
     /// Read keys as JSON, and encode them with the latest schema of the subject TOPIC-key
-    #[arg(long, group = "encoded", requires = "key_separator")]
+    #[arg(long, group = "encoded", requires = "keyed")]
     pub encode_keys: bool,
     /// Like --encode, with another subject or version
     #[arg(long, group = "encoded", value_name = "SUBJECT[@VERSION]", value_parser = VersionName::parse)]
     pub value_schema: Option<VersionName>,
     /// Like --encode-keys, with another subject or version
     #[arg(long, group = "encoded", value_name = "SUBJECT[@VERSION]", value_parser = VersionName::parse)]
-    #[arg(requires = "key_separator")]
+    #[arg(requires = "keyed")]
     pub key_schema: Option<VersionName>,
     /// Protobuf message of the values. Default: the first of the schema
     #[arg(long, value_name = "NAME", requires = "encoded_values")]
@@ -185,7 +191,7 @@ pub struct EncodeArgs {
     #[arg(long, requires = "encoded")]
     pub schema_header: bool,
     /// Read strings for Avro bytes as in Avro's JSON encoding, even if they start with 0x
-    #[arg(long, requires = "encoded")]
+    #[arg(long, requires = "with_schemas")]
     pub exact: bool,
     #[command(flatten)]
     pub registry: RegistryOption,
@@ -197,7 +203,7 @@ pub struct DecodeArgs {
     /// Decode values with their schemas from the registry, and print them as JSON
     #[arg(long, group = "decoded")]
     pub decode: bool,
-    /// Decode keys too, or only keys. Needs `--output json`, which prints them
+    /// Decode keys too, or only keys. Needs `--output json` or --format, which print them
     #[arg(long, group = "decoded")]
     pub decode_keys: bool,
     /// Print the standard JSON encoding of Avro and Protobuf, instead of readable dates, decimals and unions
@@ -210,7 +216,7 @@ pub struct DecodeArgs {
     pub registry: RegistryOption,
 }
 
-fn schema_id(text: &str) -> Result<SchemaId, &'static str> {
+pub(crate) fn schema_id(text: &str) -> Result<SchemaId, &'static str> {
     let number = text.parse().ok().map(SchemaId::Number);
     number.or(Guid::parse(text).map(SchemaId::Guid)).ok_or("expected a number or a GUID")
 }

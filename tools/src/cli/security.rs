@@ -13,6 +13,7 @@ pub struct SecurityArgs {
 #[derive(Debug, Subcommand)]
 pub enum SecurityCommand {
     /// Generate a certificate authority, and a certificate and configuration for each node and an administrator
+    #[command(visible_alias = "create")]
     Init {
         /// Output directory; must not exist yet
         dir: PathBuf,
@@ -29,6 +30,9 @@ pub enum SecurityCommand {
         /// Also accept Kafka clients that use MSK's IAM authentication, with keys from `weir user key create`
         #[arg(long)]
         iam: bool,
+        /// Only show the files that would be written
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Issue or renew a certificate. A running node reloads its certificate without a restart
     Certificate {
@@ -42,5 +46,8 @@ pub enum SecurityCommand {
         /// Output file. Default: DIR/NAME.pem
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
+        /// Only show the files that would be written
+        #[arg(long)]
+        dry_run: bool,
     },
 }

@@ -1,6 +1,6 @@
 //! Options of `weir cluster size`. Quantities are parsed into bytes and seconds.
 
-use admin::{moment, pasted};
+use admin::{pasted, units};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum, value_parser};
 
@@ -119,56 +119,25 @@ fn fraction(text: &str) -> Result<f64, String> {
     Ok(percent.ok_or("expected a percentage from 1 to 100")? / 100.0)
 }
 
-fn number_and_unit(text: &str) -> Result<(f64, &str), String> {
-    let (digits, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    Ok((number(digits)?, pasted::name(unit)))
+/// An estimate needs the unit, because a user who omits it rarely means bytes. Here `m` cannot mean minutes.
+fn with_unit(text: &str) -> Result<String, &'static str> {
+    let amount = text.split('/').next().unwrap_or_default().trim_end();
+    if number(amount).is_ok_and(|it| it > 0.0) {
+        return Err("the number needs a unit, such as B, MB or GiB");
+    }
+    Ok(text.replacen('m', "M", usize::from(amount.ends_with('m'))))
 }
 
 fn bytes(text: &str) -> Result<f64, String> {
-    let (number, unit) = number_and_unit(text)?;
-    if unit.is_empty() && number > 0.0 {
-        return Err("the number needs a unit, such as B, MB or GiB".to_owned());
-    }
-    if unit.ends_with('b') && (!unit.ends_with("ib") || unit.starts_with(char::is_uppercase)) {
-        return Err(format!("{unit} can mean bits or bytes; write B for bytes or bit for bits"));
-    }
-    let lower = unit.to_ascii_lowercase();
-    let power = lower.chars().next().and_then(|prefix| "kmgtp".find(prefix)).map_or(0, |at| at as i32 + 1);
-    match &lower[usize::from(power > 0)..] {
-        "" | "b" | "bytes" => Ok(number * 1000f64.powi(power)),
-        "i" | "ib" if power > 0 => Ok(number * 1024f64.powi(power)),
-        "bit" => Ok(number * 1000f64.powi(power) / 8.0),
-        _ => Err(format!("unknown unit {unit:?}; expected one such as B, MB, GiB or Mbit")),
-    }
+    Ok(units::size(&with_unit(text)?)? as f64)
 }
 
 fn rate(text: &str) -> Result<f64, String> {
-    let text = text.replace("bps", "bit/s").replace("Bps", "B/s");
-    let (size, period) = text.split_once('/').unwrap_or((&text, "s"));
-    Ok(bytes(size)? / seconds_in(period).ok_or("expected a rate per s, min, h, day or month")?)
-}
-
-fn seconds_in(unit: &str) -> Option<f64> {
-    Some(match pasted::name(unit).to_ascii_lowercase().as_str() {
-        "ms" => 0.001,
-        "s" | "sec" | "second" | "seconds" => 1.0,
-        "min" | "minute" | "minutes" => 60.0,
-        "h" | "hour" | "hours" => 3600.0,
-        "d" | "day" | "days" => 86_400.0,
-        "w" | "week" | "weeks" => 7.0 * 86_400.0,
-        "month" | "months" => 730.0 * 3600.0,
-        "y" | "year" | "years" => 365.0 * 86_400.0,
-        _ => return None,
-    })
+    Ok(units::rate(&with_unit(text)?)?)
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    if number_and_unit(text).is_ok_and(|(_, unit)| unit == "M") {
-        return Err("M can mean minutes or months; write min or months".to_owned());
-    }
-    let simple = number_and_unit(text).ok().and_then(|(number, unit)| Some(number * seconds_in(unit)?));
-    simple
-        .or_else(|| Some(moment::duration_ms(pasted::name(text)).ok()? as f64 / 1000.0))
+    Some(units::period(text)?.as_secs_f64())
         .filter(|seconds| (1.0..=100.0 * 365.0 * 86_400.0).contains(seconds))
         .ok_or_else(|| "expected a duration from 1s to 100y, such as 90m, 36h or 7d".to_owned())
 }

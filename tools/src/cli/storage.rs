@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{ServerArgs, Target};
+use super::{DryRunByDefault, ServerArgs, Target, dry_run};
 
 #[derive(Debug, Args)]
 pub struct StorageArgs {
@@ -32,6 +32,7 @@ pub struct FirstControllers {
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
     /// Format the directories of a node for a cluster
+    #[command(visible_alias = "create", arg = dry_run())]
     Format {
         #[command(flatten)]
         server: ServerArgs,
@@ -48,6 +49,7 @@ pub enum StorageCommand {
         add_scram: Vec<String>,
     },
     /// Show the cluster id, node id and directory id of each directory of a node
+    #[command(name = "describe", alias = "info")]
     Info {
         #[command(flatten)]
         server: ServerArgs,
@@ -62,6 +64,7 @@ pub enum StorageCommand {
         dry_run: bool,
     },
     /// List the logs in the directories of a stopped node
+    #[command(name = "list", alias = "logs")]
     Logs {
         #[command(flatten)]
         server: ServerArgs,
@@ -96,6 +99,8 @@ pub struct RebuildArgs {
     /// Rebuild the metadata. Without it, the command only shows the topics and what is lost
     #[arg(long)]
     pub execute: bool,
+    #[command(flatten)]
+    pub preview: DryRunByDefault,
 }
 
 #[derive(Debug, Args)]
@@ -110,6 +115,7 @@ pub struct StrayArgs {
 #[derive(Debug, Subcommand)]
 pub enum StrayCommand {
     /// List the stray logs with their offsets and sizes
+    #[command(visible_alias = "describe")]
     List,
     /// Make stray logs the logs of their partitions, and create the topic if it does not exist
     Adopt {
@@ -125,8 +131,11 @@ pub enum StrayCommand {
         /// Adopt the logs. Without it, the command only shows what would change
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
     /// Delete stray logs for good
+    #[command(name = "delete", alias = "discard")]
     Discard {
         /// The directories, as `weir storage stray list` names them
         #[arg(value_name = "NAME", required_unless_present = "topic", conflicts_with = "topic")]
@@ -137,5 +146,7 @@ pub enum StrayCommand {
         /// Delete the logs. Without it, the command only shows what would be lost
         #[arg(long)]
         execute: bool,
+        #[command(flatten)]
+        preview: DryRunByDefault,
     },
 }

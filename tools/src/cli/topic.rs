@@ -1,8 +1,9 @@
 //! Options of `weir topic`.
 
+use admin::position::Position;
 use clap::{Args, Subcommand};
 
-use super::{BucketArgs, Target, TopicRestoreArgs};
+use super::{BucketArgs, Target, TopicRestoreArgs, dry_run};
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {
@@ -15,6 +16,7 @@ pub struct TopicArgs {
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
+    #[command(arg = dry_run())]
     Create {
         /// Topic name
         name: String,
@@ -24,7 +26,7 @@ pub enum TopicCommand {
         /// Replication factor. Default: the broker's default.replication.factor
         #[arg(short, long)]
         replication_factor: Option<i16>,
-        /// A topic config; may be repeated
+        /// A topic config, e.g. retention.ms=7d; may be repeated
         #[arg(short, long = "config", value_name = "NAME=VALUE")]
         configs: Vec<String>,
         /// Do nothing if the topic already exists
@@ -33,11 +35,11 @@ pub enum TopicCommand {
     },
     /// List topics
     List {
-        /// Include internal topics
+        /// Include internal topics and those of Weir's services
         #[arg(long)]
         internal: bool,
     },
-    /// Show the partitions of topics
+    /// Show the partitions, offsets, sizes and configs of topics
     Describe {
         /// Topic names. Default: all topics
         names: Vec<String>,
@@ -48,13 +50,23 @@ pub enum TopicCommand {
         #[arg(long)]
         unavailable: bool,
     },
-    /// Add partitions to a topic
+    /// Add partitions to a topic, or change its configs
+    #[command(arg = dry_run())]
     Alter {
         /// Topic name
         name: String,
         /// New total number of partitions; cannot be decreased
-        #[arg(short, long)]
-        partitions: i32,
+        #[arg(short, long, required_unless_present_any = ["configs", "unset"])]
+        partitions: Option<i32>,
+        /// Set a config, e.g. retention.ms=7d; may be repeated
+        #[arg(short, long = "config", alias = "set", value_name = "NAME=VALUE")]
+        configs: Vec<String>,
+        /// Delete a config, restoring its default; may be repeated
+        #[arg(long, value_name = "NAME")]
+        unset: Vec<String>,
+        /// Also change a topic that a service of Weir owns
+        #[arg(long)]
+        force: bool,
     },
     /// Correct the settings of internal topics such as __consumer_offsets, without losing data
     Repair {
@@ -63,14 +75,19 @@ pub enum TopicCommand {
         dry_run: bool,
     },
     /// Delete topics
+    #[command(arg = dry_run())]
     Delete {
         /// Topic names
         #[arg(required = true)]
         names: Vec<String>,
+        /// Also delete a topic that a service of Weir owns
+        #[arg(long)]
+        force: bool,
     },
     /// Restore a deleted topic from tiered storage
     Restore(TopicRestoreArgs),
     /// List the records in tiered storage that were set aside or have expired
+    #[command(arg = dry_run())]
     SetAside {
         /// Topic name. Default: all topics
         name: Option<String>,
@@ -80,13 +97,17 @@ pub enum TopicCommand {
         #[command(flatten)]
         bucket: BucketArgs,
     },
-    /// Delete the records of a topic before an offset
+    /// Delete the records of a topic before a position
+    #[command(arg = dry_run())]
     DeleteRecords {
         /// Topic name
         name: String,
-        /// First offset to keep, or `latest` to delete all records
-        #[arg(long, value_name = "OFFSET")]
-        before: String,
+        /// First record to keep: an offset, last:10, an age (7d), a time, group:NAME, or `latest` to delete all records
+        #[arg(long, value_name = "POSITION")]
+        before: Position,
+        /// Also change a topic that a service of Weir owns
+        #[arg(long)]
+        force: bool,
         /// Only this partition; may be repeated. Default: all
         #[arg(short, long = "partition")]
         partitions: Vec<i32>,
@@ -96,9 +117,9 @@ pub enum TopicCommand {
         /// Topic names
         #[arg(required = true)]
         names: Vec<String>,
-        /// Also show the offset at this position: earliest, latest, max-timestamp, a time (2026-11-24T10:00:00Z), or @
-        /// followed by milliseconds since 1970
-        #[arg(long, value_name = "WHEN")]
-        at: Option<String>,
+        /// Also show the offset at this position: max-timestamp, last:10, an age (1h), a time (2026-11-24T10:00:00Z),
+        /// or group:NAME
+        #[arg(long, value_name = "POSITION")]
+        at: Option<Position>,
     },
 }

@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::Target;
+use super::{Target, dry_run, values};
 
 #[derive(Debug, Args)]
 pub struct TransactionArgs {
@@ -23,6 +23,7 @@ pub enum TransactionCommand {
         ids: Vec<String>,
     },
     /// Abort the transaction of a transactional id and fence its producer, or abort a hanging transaction
+    #[command(visible_alias = "delete", arg = dry_run())]
     Abort(TransactionAbortArgs),
     /// Find open transactions that no coordinator will end
     FindHanging {
@@ -44,8 +45,8 @@ pub struct TransactionListArgs {
     #[arg(long = "producer-id", value_name = "NUMBER")]
     pub producer_ids: Vec<i64>,
     /// Only transactions that have been open for longer than this, e.g. 90s or 15m
-    #[arg(long, value_name = "DURATION", conflicts_with = "states")]
-    pub open_for: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = values::duration_ms, conflicts_with = "states")]
+    pub open_for: Option<i64>,
 }
 
 #[derive(Debug, Args)]

@@ -39,8 +39,8 @@ pub async fn run(client: Client, command: AclCommand) -> Result<Output, String> 
         }
         AclCommand::Add(args) => add(&client, &args.trimmed()).await,
         AclCommand::Remove(args) => remove(&client, args).await,
-        AclCommand::Import { files, principal, cluster, execute } => {
-            import::run(&client, &files, &principal, cluster.as_deref(), execute).await
+        AclCommand::Import { files, principal, iam_principal, cluster, execute, .. } => {
+            import::run(&client, &files, &principal, iam_principal.as_deref(), cluster.as_deref(), execute).await
         }
         AclCommand::Check { principal, operation, resources, host } => {
             let requested =
@@ -251,7 +251,8 @@ fn star_hint(name: &str) -> Option<String> {
 
 async fn remove(client: &Client, args: AclChangeArgs) -> Result<Output, String> {
     let before = all(client).await?;
-    let (is_dry_run, filters) = (args.dry_run, removed_of(&before, args)?);
+    let is_dry_run = args.dry_run;
+    let filters = removed_of(&before, args)?;
     if is_dry_run {
         let goes = |acl: &Acl| filters.iter().any(|filter| matches(filter, acl));
         let after = before.iter().filter(|acl| !goes(acl)).cloned().collect::<BTreeSet<_>>();

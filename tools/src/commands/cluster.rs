@@ -20,8 +20,12 @@ use crate::commands::restore;
 use crate::commands::topic::repair;
 use crate::output::Output;
 
+mod autoscale;
+mod balancer;
 mod dump_metadata;
 mod features;
+mod health;
+mod pre_stop;
 pub(crate) mod rebalance;
 mod rolling_restart;
 mod size;
@@ -30,15 +34,20 @@ mod size;
 pub async fn run(client: Client, wait_limit: WaitLimit, args: ClusterArgs) -> Result<Output, String> {
     match args.command {
         ClusterCommand::Describe => describe(&client).await,
+        ClusterCommand::Health => health::run(&client).await,
         ClusterCommand::Quorum => quorum(&client).await,
         ClusterCommand::Features { command } => features::run(&client, command).await,
         ClusterCommand::LogDirs { brokers, partitions, topics } => {
             log_dirs(&client, &brokers, partitions, &topics).await
         }
+        ClusterCommand::Balancer => balancer::describe(&client).await,
+        ClusterCommand::Maintenance(args) => balancer::maintenance(&client, &args).await,
         ClusterCommand::Rebalance(args) => rebalance::run(&client, wait_limit, &args).await,
         ClusterCommand::RollingRestart(restart) => {
             rolling_restart::run(&client, wait_limit, &args.target, &restart).await
         }
+        ClusterCommand::Autoscale(args) => autoscale::run(&client, &args).await,
+        ClusterCommand::PreStop(args) => pre_stop::run(&client, &args).await,
         ClusterCommand::Restore(args) => restore::cluster::run(&client, wait_limit, args).await,
         ClusterCommand::Size(args) => size::run(&client, &args).await,
         ClusterCommand::DumpMetadata { directory, controller } => {

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use clap::CommandFactory;
 use clap_complete::Shell;
 
 /// Prints the script.
@@ -12,7 +11,7 @@ pub fn write(shell: Shell) -> Result<(), String> {
 
 fn script(shell: Shell) -> Vec<u8> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut crate::cli::Cli::command(), "weir", &mut script);
+    clap_complete::generate(shell, &mut crate::cli::command(), "weir", &mut script);
     script
 }
 

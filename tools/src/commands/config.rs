@@ -4,7 +4,7 @@
 use admin::client::{Client, check_code};
 use admin::configs::{
     APPEND, DEFAULT_CONFIG, DELETE, Entity, EntityKind, SET, SUBTRACT, alterable, describe_configs, effects,
-    every_entity, send, source, word,
+    every_entity, send_or_force, source, word,
 };
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
@@ -15,20 +15,28 @@ use crate::output::Output;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: ConfigCommand) -> Result<Output, String> {
-    match command {
+    let (kind, name, changes, force, dry_run) = match command {
         ConfigCommand::Describe { kind, name, all, configs } => {
-            describe(&client, kind.into(), name, all, &configs).await
+            return describe(&client, kind.into(), name, all, &configs).await;
         }
-        ConfigCommand::Set { kind, name, configs, dry_run } => {
-            let changes = configs.iter().map(|text| set(text)).collect::<Result<_, String>>()?;
-            alter(&client, &Entity { kind: kind.into(), name }, changes, dry_run).await
+        ConfigCommand::Set { kind, name, configs, force, dry_run } => {
+            (kind, name, changes(&configs, &[])?, force, dry_run)
         }
-        ConfigCommand::Delete { kind, name, configs, dry_run } => {
-            let change = |name: &String| alterable(name, DELETE, None);
-            alter(&client, &Entity { kind: kind.into(), name }, configs.iter().map(change).collect(), dry_run)
-                .await
+        ConfigCommand::Delete { kind, name, configs, force, dry_run } => {
+            (kind, name, changes(&[], &configs)?, force, dry_run)
         }
+    };
+    let mut output =
+        alter(&client.with_dry_run(dry_run), &Entity { kind: kind.into(), name }, changes, force).await?;
+    if dry_run {
+        output.note("the change is valid; nothing was changed");
     }
+    Ok(output)
+}
+
+pub(super) fn changes(to_set: &[String], to_delete: &[String]) -> Result<Vec<AlterableConfig>, String> {
+    let deletions = to_delete.iter().map(|name| Ok(alterable(name, DELETE, None)));
+    to_set.iter().map(|text| set(text)).chain(deletions).collect()
 }
 
 async fn describe(
@@ -128,14 +136,14 @@ fn set(text: &str) -> Result<AlterableConfig, String> {
         (_, Some(name)) => (name, SUBTRACT),
         _ => (name, SET),
     };
-    Ok(alterable(name.trim(), operation, Some(value.trim())))
+    Ok(alterable(name.trim(), operation, Some(&admin::units::setting(name.trim(), value.trim())?)))
 }
 
-async fn alter(
+pub(super) async fn alter(
     client: &Client,
     entity: &Entity,
     configs: Vec<AlterableConfig>,
-    dry_run: bool,
+    force: bool,
 ) -> Result<Output, String> {
     let mut output = Output::new(&["entity", "name", "config", "change", "value"]);
     for config in &configs {
@@ -157,10 +165,7 @@ async fn alter(
     for effect in Box::pin(effects::of_change(client, entity, &configs)).await {
         output.note(effect);
     }
-    send(client, entity, configs, dry_run).await?;
-    if dry_run {
-        output.note("the change is valid; nothing was changed");
-    }
+    send_or_force(client, entity, configs, client.is_dry_run, force).await?;
     Ok(output)
 }
 

@@ -1,6 +1,5 @@
 //! `weir configuration`: stores properties files as revisions, and applies them to the cluster.
 
-use std::io::Read;
 use std::path::Path;
 
 use admin::Client;
@@ -10,6 +9,7 @@ use serde_json::Value;
 
 use crate::cli::ConfigurationCommand;
 use crate::output::{Output, printable};
+use crate::user_files;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: ConfigurationCommand) -> Result<Output, String> {
@@ -36,10 +36,10 @@ pub async fn run(client: Client, command: ConfigurationCommand) -> Result<Output
         ConfigurationCommand::Diff { before, after } => Ok(table_of(
             &configurations::compare(&client, &catalog.find(&before)?, &catalog.find(&after)?).await?,
         )),
-        ConfigurationCommand::Apply { revision, execute } => {
+        ConfigurationCommand::Apply { revision, execute, .. } => {
             apply(&client, Some(catalog.find(&revision)?), execute).await
         }
-        ConfigurationCommand::Rollback { execute } => apply(&client, catalog.previous()?, execute).await,
+        ConfigurationCommand::Rollback { execute, .. } => apply(&client, catalog.previous()?, execute).await,
         ConfigurationCommand::Delete { name } => {
             configurations::delete(&client, &name).await?;
             Ok(Output::single(&[("deleted", name.into())]))
@@ -47,12 +47,8 @@ pub async fn run(client: Client, command: ConfigurationCommand) -> Result<Output
     }
 }
 
-#[allow(clippy::disallowed_methods, clippy::disallowed_types)] // Reads the operator's file.
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(|error| format!("{}: {error}", path.display()))
+    user_files::read(path, FILE_BYTES_MAX).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn list(catalog: &Catalog) -> Output {

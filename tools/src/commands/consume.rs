@@ -1,4 +1,4 @@
-//! `weir consume`: prints the records of a topic, alone or as a member of a consumer group or share group.
+//! `weir consume`: prints the records of topics, alone or as a member of a consumer group or share group.
 //!
 //! Records are ordered within a partition, but not across partitions. A share group does not order them at all.
 
@@ -6,39 +6,65 @@ mod decoder;
 mod group;
 mod printer;
 pub(crate) mod share;
+mod template;
+
+use std::collections::BTreeMap;
 
 use ::client::ClientError;
 use ::client::consumer::{Connections, Consumer, ConsumerOptions, Event, OffsetReset, start_offsets};
 use admin::client::{Client, no_such_partition, to_message};
 use admin::offsets::{LATEST, Offsets};
-use protocol::{ErrorCode, Str};
+use admin::position::Position;
+use protocol::{ErrorCode, Str, Uuid};
 use wire::client::NamedPartition;
 
 use self::decoder::Decoder;
 use self::printer::Printer;
 use crate::cli::ConsumeArgs;
 use crate::commands::schema::connection::Settings;
-use crate::commands::topic;
+use crate::output::Format;
+pub use template::Template;
+
+const GROUP_IS_AT_END: &str =
+    "the group has no unread records for this member; a new group starts at --from, whose default is latest";
+
+/// The ids that the topics had when the command started.
+type TopicIds = BTreeMap<Str, Uuid>;
 
 /// Consumes until interrupted, or until `--max` or `--exit-at-end` applies.
 pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Result<(), String> {
-    let decoder = Decoder::new(&client.host, &registry, &args)?;
-    let topic = client.topic(&args.topic).await?;
-    let name = Str::from(args.topic.as_str());
-    let mut partitions: Vec<_> = topic.partitions.iter().map(|p| (name.clone(), p.partition_index)).collect();
+    if args.template.is_some() && args.target.format == Format::Json {
+        return Err("--format and `--output json` both choose the output; give only one".to_owned());
+    }
+    let decoder = Decoder::new(&client.host, &registry, &args).await?;
+    let mut topics = TopicIds::new();
+    let mut partitions = Vec::new();
+    let mut is_replicated = true;
+    for name in &args.topics {
+        let topic = client.topic(name).await?;
+        let all: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
+        if let Some(absent) = args.partition.filter(|one| !all.contains(one)) {
+            return Err(no_such_partition(name, absent).into());
+        }
+        let name = Str::from(name.as_str());
+        partitions.extend(
+            args.partition.map_or(all, |one| vec![one]).into_iter().map(|index| (name.clone(), index)),
+        );
+        is_replicated &= topic.partitions.iter().all(|it| it.replica_nodes.len() > 1);
+        topics.insert(name, topic.topic_id);
+    }
     partitions.sort_unstable();
+    partitions.dedup();
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
     match (&args.group, &args.share) {
         (Some(group), _) => {
-            group::run(&client.reconnecting(), &args, decoder, group, topic.topic_id, &partitions).await
+            group::run(&client.reconnecting(), &args, decoder, group, &topics, &partitions).await
         }
         (_, Some(group)) => {
-            share::run(&client.reconnecting(), &args, decoder, group, topic.topic_id, &partitions).await
+            share::run(&client.reconnecting(), &args, decoder, group, &topics, &partitions).await
         }
         // Another replica takes over from a leader that has failed.
-        _ if topic.partitions.iter().all(|it| it.replica_nodes.len() > 1) => {
-            without_group(&client.reconnecting(), &args, decoder, partitions).await
-        }
+        _ if is_replicated => without_group(&client.reconnecting(), &args, decoder, partitions).await,
         _ => without_group(&client, &args, decoder, partitions).await,
     }
 }
@@ -47,14 +73,8 @@ async fn without_group(
     client: &Client,
     args: &ConsumeArgs,
     decoder: Option<Decoder>,
-    mut partitions: Vec<NamedPartition>,
+    partitions: Vec<NamedPartition>,
 ) -> Result<(), String> {
-    if let Some(one) = args.partition {
-        partitions.retain(|(_, index)| *index == one);
-        if partitions.is_empty() {
-            return Err(no_such_partition(&args.topic, one).into());
-        }
-    }
     let mut consumer = Consumer::new(connections(client), options(args));
     let starts = offsets_at(client, args.read_committed, &partitions, &args.from).await?;
     let mut ends = None;
@@ -71,6 +91,7 @@ async fn without_group(
     }
     let mut printer = Printer::new(&client.host, args, decoder, expected);
     let mut result = Ok(());
+    printer.note_future_start();
     while printer.left() > 0 && !consumer.is_all_paused() {
         // After an error, the other partitions are still printed.
         match consumer.poll().await.map_err(to_message)? {
@@ -88,6 +109,16 @@ async fn without_group(
         }
     }
     printer.check_output()?;
+    if result.is_ok() {
+        printer.note_if_empty(match (expected, &args.from) {
+            (Some(0), Position::Earliest) => "the partitions are empty",
+            (Some(0), Position::Latest) => {
+                "the command starts at the end; to read stored records, add --from earliest"
+            }
+            (Some(0), _) => "--from is at or after the end of every partition; see `weir topic offsets`",
+            _ => "the offsets from this position on have no readable records",
+        });
+    }
     if printer.left() == 0 { Ok(()) } else { result }
 }
 
@@ -110,16 +141,14 @@ async fn offsets_at(
     client: &Client,
     read_committed: bool,
     partitions: &[NamedPartition],
-    from: &str,
+    from: &Position,
 ) -> Result<Offsets, String> {
     if partitions.is_empty() {
         return Ok(Offsets::new());
     }
-    if let Ok(offset) = from.parse() {
-        return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
-    }
-    let timestamp = topic::timestamp(from)
-        .map_err(|why| format!("--from must be earliest, latest, an offset or a time: {why}"))?;
+    let Some(timestamp) = from.timestamp(client.host.clock().wall_ms()) else {
+        return Ok(Box::pin(from.offsets(client, partitions)).await?);
+    };
     let found = start_offsets(&client.cluster, partitions.to_vec(), timestamp, read_committed).await;
     found.into_iter().map(|(partition, offset)| Ok((partition, offset.map_err(to_message)?))).collect()
 }
@@ -161,6 +190,10 @@ fn explain(consumer: &Consumer, partition: &NamedPartition, error: ClientError) 
     }
 }
 
-fn recreated(args: &ConsumeArgs) -> String {
-    format!("topic {} was deleted and created again", args.topic)
+fn check_id(topics: &TopicIds, name: &Str, id: Option<Uuid>) -> Result<(), String> {
+    if topics.get(name).copied() == id {
+        Ok(())
+    } else {
+        Err(format!("topic {name} was deleted and created again"))
+    }
 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use admin::AdminError;
 use admin::client::{Client, check_code};
+use admin::permissions::{self, Operation};
 use admin::quorum::{describe_quorum, metadata_log};
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Listener as Listening, ReplicaState};
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
-use protocol::{Str, Uuid};
+use protocol::{Request, Str, Uuid};
 
 use crate::cli::ControllerCommand;
 use crate::output::Output;
@@ -17,12 +19,13 @@ mod force_quorum;
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: ControllerCommand) -> Result<Output, String> {
     match command {
-        ControllerCommand::List => list(&client).await,
+        ControllerCommand::List => list(&client, None).await,
+        ControllerCommand::Describe { id } => list(&client, id).await,
         ControllerCommand::Add { id, directory_id, address, no_wait } => {
             add(&client, id, directory_id, address, !no_wait).await
         }
         ControllerCommand::Remove { id, directory_id } => remove(&client, id, directory_id).await,
-        ControllerCommand::ForceQuorum { server, execute } => {
+        ControllerCommand::ForceQuorum { server, execute, .. } => {
             force_quorum::run(&client.host, &server, execute).await
         }
         ControllerCommand::Unregister { id } => unregister(&client, id).await,
@@ -66,12 +69,12 @@ impl Quorum {
     }
 }
 
-async fn list(client: &Client) -> Result<Output, String> {
+async fn list(client: &Client, only: Option<i32>) -> Result<Output, String> {
     let quorum = Quorum::describe(client).await?;
     let facts = vec![("leader", quorum.leader.into()), ("voters", quorum.voters.len().into())];
     let columns = ["node", "votes", "role", "address", "directory_id", "lag"];
     let mut output = Output::about("controllers", facts, &columns);
-    for (replica, role) in quorum.controllers() {
+    for (replica, role) in quorum.controllers().filter(|(it, _)| only.is_none_or(|id| id == it.replica_id)) {
         let addresses = quorum.listeners(replica.replica_id).iter().map(|l| format!("{}:{}", l.host, l.port));
         // Voters of a static quorum have no directory id.
         let directory = Some(replica.replica_directory_id).filter(|id| *id != Uuid::ZERO);
@@ -84,7 +87,21 @@ async fn list(client: &Client) -> Result<Output, String> {
             (quorum.end_offset - replica.log_end_offset).max(0).into(),
         ]);
     }
-    Ok(output)
+    match only.filter(|_| output.is_empty()) {
+        Some(id) => Err(format!("no controller has node id {id}; see `weir controller list`")),
+        None => Ok(output),
+    }
+}
+
+/// These requests cannot be validated, so a dry run checks the permission and returns an empty response.
+async fn change<R: Request<Response: Default>>(
+    client: &Client,
+    request: &R,
+) -> Result<R::Response, AdminError> {
+    if client.is_dry_run {
+        return permissions::check_cluster(client, Operation::Alter).await.map(|()| R::Response::default());
+    }
+    client.call(request).await
 }
 
 async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
@@ -93,7 +110,7 @@ async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
         return Err(format!("{what}: it is a voter; run `weir controller remove {id}` and stop it first"));
     }
     let response =
-        client.call(&UnregisterControllerRequest { controller_id: id, ..Default::default() }).await?;
+        change(client, &UnregisterControllerRequest { controller_id: id, ..Default::default() }).await?;
     check_code(&what, response.error_code, response.error_message.as_ref())?;
     Ok(Output::single(&[("node", id.into()), ("unregistered", true.into())]))
 }
@@ -156,6 +173,9 @@ async fn add(
     if listeners.is_empty() {
         return Err(format!("the address of controller {id} is unknown; use --address"));
     }
+    if client.is_dry_run && quorum.voters.iter().any(|voter| voter.replica_id == id) {
+        return Err(format!("controller {id} is already a voter"));
+    }
     let request = AddRaftVoterRequest {
         cluster_id: None,
         timeout_ms: client.timeout_ms(),
@@ -165,7 +185,7 @@ async fn add(
         ack_when_committed,
         ..Default::default()
     };
-    let response = client.call(&request).await?;
+    let response = change(client, &request).await?;
     check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
     Ok(Output::single(&[("added", id.into()), ("directory_id", directory.to_string().into())]))
 }
@@ -175,13 +195,16 @@ async fn remove(client: &Client, id: i32, directory_id: Option<String>) -> Resul
         Some(directory) => directory,
         None => directory_of(&Quorum::describe(client).await?.voters, id, "voter")?,
     };
+    if client.is_dry_run && Quorum::describe(client).await?.voters.len() == 1 {
+        return Err("the quorum has only one voter, which cannot be removed".to_owned());
+    }
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
         voter_id: id,
         voter_directory_id: directory,
         ..Default::default()
     };
-    let response = client.call(&request).await?;
+    let response = change(client, &request).await?;
     check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
     Ok(Output::single(&[("removed", id.into()), ("directory_id", directory.to_string().into())]))
 }

@@ -1,9 +1,10 @@
-//! `weir delivery`: create, list, describe, alter, apply, pause, resume, reset, resend, dismiss, skip, delete, worker.
+//! `weir delivery`: create, list, describe, export, alter, apply, pause, resume, reset, resend, dismiss,
+//! skip, delete, worker.
 
 use admin::deliveries::operations::{self, Change, FROM, Stored};
 use admin::deliveries::{self, Description, State};
 use admin::wait_limit::WaitLimit;
-use admin::{AdminError, Client};
+use admin::{AdminError, Client, position};
 
 use crate::cli::{DeliveryCommand, DeliveryDefinitionArgs};
 use crate::output::{Output, printable};
@@ -25,12 +26,13 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: DeliveryCommand
 }
 
 async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) -> Result<Output, String> {
+    let now_ms = client.host.clock().wall_ms();
     match command {
         DeliveryCommand::Create(args) => {
-            define(client, limit, &args, &Change::Create(settings::read(&args, &[])?)).await
+            define(client, limit, &args, &Change::Create(settings::read(&args, &[], now_ms)?)).await
         }
         DeliveryCommand::Apply(args) => {
-            define(client, limit, &args, &Change::Apply(settings::read(&args, &[])?)).await
+            define(client, limit, &args, &Change::Apply(settings::read(&args, &[], now_ms)?)).await
         }
         DeliveryCommand::Alter { definition, unset, reset } => {
             alter(client, limit, &definition, &unset, reset).await
@@ -38,6 +40,14 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
         DeliveryCommand::Worker(_) => unreachable!("`worker::run` has taken it"),
         DeliveryCommand::List => Ok(show::list(&deliveries::list(client).await?)),
         DeliveryCommand::Describe { name } => Ok(show::details(&operations::describe(client, &name).await?)),
+        DeliveryCommand::Resume { name } if client.is_dry_run => check(client, &name, &Change::Resume).await,
+        DeliveryCommand::Resend { name, cancel: false } if client.is_dry_run => {
+            check(client, &name, &Change::Resend).await
+        }
+        DeliveryCommand::Dismiss { name } if client.is_dry_run => {
+            check(client, &name, &Change::Dismiss).await
+        }
+        DeliveryCommand::Export { name } => Ok(show::file(&operations::describe(client, &name).await?)),
         DeliveryCommand::Pause { name } => {
             let stored = operations::change(client, &name, &Change::Pause, false).await?;
             let after = operations::wait_until_started(client, limit, &name, &stored).await;
@@ -50,7 +60,9 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
             output.remarks.notes.extend(stored.before.and_then(|before| before.restored));
             Ok(output)
         }
-        DeliveryCommand::Reset { name, from, execute } => reset(client, limit, &name, from, execute).await,
+        DeliveryCommand::Reset { name, from, execute, .. } => {
+            reset(client, limit, &name, position::stored(&from, now_ms)?, execute).await
+        }
         DeliveryCommand::Resend { name, cancel: false } => resend(client, limit, &name).await,
         DeliveryCommand::Resend { name, cancel: true } => {
             let stored = operations::change(client, &name, &Change::CancelResend, false).await?;
@@ -83,7 +95,7 @@ async fn alter(
     unset: &[String],
     resets: bool,
 ) -> Result<Output, String> {
-    let changes = settings::read(args, unset)?;
+    let changes = settings::read(args, unset, client.host.clock().wall_ms())?;
     if changes.is_empty() && !args.dry_run {
         return Err("nothing to change; give an option such as --interval, --set or --unset".to_owned());
     }
@@ -95,7 +107,10 @@ async fn alter(
         }
     }
     let moves_from = changes.get(FROM).is_some_and(|from| from.as_ref() != present.settings.get(FROM));
+    let effect =
+        changes.get(FROM).and_then(Option::as_deref).filter(|_| resets).map(operations::reset_effect);
     let mut output = define(client, limit, args, &Change::Alter { changes, resets }).await?;
+    output.remarks.notes.extend(effect.and_then(Result::ok));
     if moves_from && !resets && !args.dry_run {
         output.note("the position has not changed: from applies only to a reset; see `weir delivery reset`");
     }
@@ -164,11 +179,28 @@ async fn reset(
         let after = operations::wait_until_started(client, limit, name, &stored).await;
         return Ok(outcome(name, "reset", &after, false));
     }
+    operations::change(
+        &client.clone().with_dry_run(true),
+        name,
+        &Change::Reset { from: from.clone() },
+        false,
+    )
+    .await?;
     let present = operations::describe(client, name).await?;
     let mut output = Output::new(&["delivery", "topic", "from", "effect"]);
     output.row(vec![name.into(), present.source().into(), from.into(), effect.into()]);
     output.note("this was a dry run; add --execute to reset the delivery");
     Ok(output)
+}
+
+/// The dry run of a change whose result only the tasks can report.
+async fn check(client: &Client, name: &str, change: &Change) -> Result<Output, String> {
+    let stored = operations::change(client, name, change, false).await?;
+    Ok(Output::single(&[
+        ("delivery", name.into()),
+        ("result", if stored.is_changed { "changed" } else { "unchanged" }.into()),
+        ("waiting_dead_letters", stored.before.map(|it| it.waiting_dead_letters).into()),
+    ]))
 }
 
 async fn resend(client: &Client, limit: WaitLimit, name: &str) -> Result<Output, String> {

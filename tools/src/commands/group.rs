@@ -1,7 +1,10 @@
 //! `weir group`: list, describe, lag, reset offsets, delete, delete offsets.
 
 use admin::client::Client;
+use admin::groups::describe::Described;
 use admin::groups::{self, GroupType, listed};
+use admin::ownership::{self, Ownership};
+use admin::permissions::{self, Operation};
 
 use crate::cli::GroupCommand;
 use crate::output::Output;
@@ -33,15 +36,19 @@ async fn every_name(client: &Client, only: Option<GroupType>) -> Result<Vec<Stri
 }
 
 async fn list(client: &Client, types: &[String], states: &[String]) -> Result<Output, String> {
-    let mut output = Output::new(&["group", "type", "protocol", "state", "coordinator"]);
+    let mut output =
+        Output::new(&["group", "type", "protocol", "state", "coordinator"]).with_optional(&["owner"]);
+    let ownership = ownership::read(client, &[]).await?;
     for g in listed(client, types, states).await? {
-        output.row(vec![
+        let mut row: Vec<serde_json::Value> = vec![
             g.name.as_str().into(),
             g.kind.as_ref().map(|kind| kind.to_lowercase()).into(),
             g.protocol().into(),
             g.state.into(),
             g.coordinator.into(),
-        ]);
+        ];
+        row.extend(ownership.of_group(&g.name).map(|owner| owner.to_string().into()));
+        output.row(row);
     }
     output.remarks.notes.extend(groups::offline_coordinators(client).await);
     Ok(output)
@@ -49,8 +56,13 @@ async fn list(client: &Client, types: &[String], states: &[String]) -> Result<Ou
 
 async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
     let mut output = Output::new(&["group", "deleted"]);
+    let ownership = ownership::read(client, &[]).await?;
     for name in names {
-        match groups::delete(client, name).await {
+        let result = match client.is_dry_run {
+            true => check_deletion(client, &ownership, name).await.and_then(|group| check_empty(&group)),
+            false => groups::delete(client, name).await.map_err(String::from),
+        };
+        match result {
             Ok(()) => output.row(vec![name.as_str().into(), true.into()]),
             Err(why) => {
                 output.row(vec![name.as_str().into(), false.into()]);
@@ -59,4 +71,20 @@ async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
         }
     }
     Ok(output)
+}
+
+/// For a dry run, because the requests that delete a group or its offsets cannot be validated.
+async fn check_deletion(client: &Client, ownership: &Ownership, name: &str) -> Result<Described, String> {
+    ownership.check_group(name)?;
+    let group = groups::describe::describe(client, name).await?.ok_or_else(|| groups::not_found(name))?;
+    permissions::check_group(client, name, Operation::Delete).await?;
+    Ok(group)
+}
+
+fn check_empty(Described { name, members, .. }: &Described) -> Result<(), String> {
+    if members.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("group {name} has {} member(s); stop them first", members.len()))
+    }
 }

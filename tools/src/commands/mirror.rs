@@ -43,7 +43,9 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
         MirrorCommand::Describe { name } => describe(&client, &name).await,
         MirrorCommand::Pause { name } => {
             let output = set_paused(&client, name.clone(), true).await?;
-            pause::wait(&client, wait_limit, &name).await?;
+            if !client.is_dry_run {
+                pause::wait(&client, wait_limit, &name).await?;
+            }
             Ok(output)
         }
         MirrorCommand::Resume { name } => set_paused(&client, name, false).await,
@@ -53,6 +55,7 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
             Ok(Output::single(&[("mirror", name.into()), ("deleted", true.into())]))
         }
         MirrorCommand::Cutover(args) => cut_over(&client, wait_limit, args).await,
+        MirrorCommand::Run(args) if client.is_dry_run => mirror_maker::preview(&args.file, &args.clusters),
         MirrorCommand::Run(args) => {
             crate::server::log_to_stderr();
             mirror_maker::run(&client.host, &args.file, &args.clusters, args.metrics.as_deref()).await?;
@@ -75,6 +78,9 @@ async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) 
     let changes: Vec<(&str, Option<&str>)> =
         changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
     configs::change(client, EntityKind::Mirror, &name, &changes).await?;
+    if client.is_dry_run {
+        return Box::pin(plan::run(client, args)).await;
+    }
     match first_status(client, wait_limit, &name).await {
         Ok(status) => {
             let mut output = list(client).await?;
@@ -103,7 +109,7 @@ fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String>
     for set in &args.set {
         let (name, value) =
             set.split_once('=').ok_or_else(|| format!("--set expects name=value, not {set:?}"))?;
-        settings.insert(name.trim().to_owned(), value.trim().to_owned());
+        settings.insert(name.trim().to_owned(), admin::units::setting(name.trim(), value.trim())?);
     }
     // Set explicitly, so that mirrors created by earlier releases keep their behaviour.
     for name in ["sync.acls", "sync.client.quotas"] {
@@ -146,8 +152,13 @@ async fn delete(client: &Client, name: &str) -> Result<(), String> {
         resource_name: Str::from(name),
         ..Default::default()
     };
-    let response =
-        client.call(&AlterConfigsRequest { resources: vec![resource], ..Default::default() }).await?;
+    let response = client
+        .call(&AlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: client.is_dry_run,
+            ..Default::default()
+        })
+        .await?;
     response
         .responses
         .iter()
@@ -261,8 +272,8 @@ async fn cut_over(client: &Client, wait_limit: WaitLimit, args: MirrorCutoverArg
         Some(file) => Some(connect_source(client, &file).await?),
         None => None,
     };
-    let options =
-        cutover::Options { name, source, topics, deny_writes, still_seconds: still, without_groups };
+    let still_seconds = still.map(|time| time.as_secs_f64().ceil() as u64);
+    let options = cutover::Options { name, source, topics, deny_writes, still_seconds, without_groups };
     let outcome = cutover::run(client, wait_limit, options).await?;
     let facts = vec![("producers_waited_ms", outcome.waited_ms.into())];
     let mut output = Output::about("topics", facts, &["topic", "partitions", "records"]);

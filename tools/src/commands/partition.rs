@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use admin::client::{Client, check_code, no_such_partition, topic_and_partitions};
 use admin::cluster_state::{ClusterState, PartitionState};
 use admin::elections::{Election, request_elections};
+use admin::permissions::{self, Operation};
 use admin::wait_limit::WaitLimit;
 use protocol::{ErrorCode, messages::elect_leaders_response::PartitionResult};
 use wire::client::NamedPartition;
@@ -118,6 +119,9 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
             Some(state.partitions.iter().map(PartitionState::key).collect())
         }
     };
+    if client.is_dry_run {
+        return preview_elections(client, args.election, wanted).await;
+    }
     let election = match args.election {
         ElectionType::Preferred => Election::Preferred,
         ElectionType::Unclean => Election::Unclean,
@@ -135,6 +139,39 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
     }
     if output.is_empty() {
         output.note("no partition needs a leader election");
+    }
+    Ok(output)
+}
+
+/// The request cannot be validated, so this applies the controller's rules to the metadata.
+async fn preview_elections(
+    client: &Client,
+    election: ElectionType,
+    wanted: Option<Vec<NamedPartition>>,
+) -> Result<Output, String> {
+    permissions::check_cluster(client, Operation::Alter).await?;
+    let state = ClusterState::without_configs(client, None).await?;
+    let is_alive = |id: &i32| state.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
+    let are_named = wanted.is_some();
+    let mut output = Output::new(&["topic", "partition", "result"]);
+    for (topic, index) in wanted.unwrap_or_else(|| state.partitions.iter().map(PartitionState::key).collect())
+    {
+        let p = state.partition(&topic, index).ok_or_else(|| no_such_partition(&topic, index))?;
+        let preferred = p.replicas.first().filter(|id| is_alive(id) && p.isr.contains(id));
+        let leader = match election {
+            ElectionType::Preferred => preferred.copied(),
+            ElectionType::Unclean => p.leader.or(p.replicas.iter().copied().find(is_alive)),
+        };
+        let result = match leader {
+            None => {
+                output.failure(format!("partition {p} has no replica that this election can choose"));
+                "failed"
+            }
+            _ if leader != p.leader => "elected",
+            _ if are_named => "not needed",
+            _ => continue,
+        };
+        output.row(vec![topic.as_str().into(), index.into(), result.into()]);
     }
     Ok(output)
 }

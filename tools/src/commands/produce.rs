@@ -3,177 +3,157 @@
 //! The command exits if a batch is rejected, because later records would be out of order. Batches that are in flight to
 //! other partitions at that time may still be written.
 
-use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind, IsTerminal};
 
 use admin::Client;
-use admin::client::{no_such_partition, to_message};
-use client::ClientError;
-use client::producer::{Acks, NewRecord, Partitioner, Producer, ProducerOptions, Ticket};
-use protocol::Str;
-use protocol::batch::{Compression, RecordHeader};
+use client::producer::NewRecord;
+use protocol::batch::RecordHeader;
 use tokio::sync::mpsc;
 
 use crate::cli::ProduceArgs;
 use crate::commands::schema::connection::Settings;
-use crate::output::Output;
+use crate::output::{Output, printable};
 use crate::progress::Progress;
 use encoder::Encoder;
+use input::{Input, TextInput};
+use json::Objects;
 use lines::Chunk;
+use writer::Writer;
 
 mod encoder;
+mod input;
+mod json;
 mod lines;
+mod writer;
 
 /// The most bytes of one read from standard input.
 const READ_BYTES: usize = 128 << 10;
 /// The maximum number of reads that wait for the producer.
 const CHUNKS_AHEAD: usize = 8;
-/// Records without a key move to the next partition after this many bytes, or when the input pauses.
-const TURN_BYTES: usize = 256 << 10;
 
-/// Turns lines into records of one topic.
-struct Writer {
-    producer: Producer,
-    topic: Str,
-    fixed_partition: Option<i32>,
-    partitioner: Partitioner,
-    separator: Option<String>,
-    headers: Vec<RecordHeader>,
-    encoder: Option<Encoder>,
-    turn_bytes: usize,
-    /// The number of records and the ticket of the last one, by partition.
-    sent: BTreeMap<i32, (u64, Ticket)>,
+type Chunks = mpsc::Receiver<std::io::Result<Chunk>>;
+
+/// Takes lines through the parser and the encoder to the writer.
+struct Pipeline<'a> {
+    text: TextInput<'a>,
+    /// With `--input json`, it replaces `text`.
+    objects: Option<Objects>,
+    /// Those of `--header`.
+    headers: &'a [RecordHeader],
+    encoder: Encoder<'a>,
+    writer: Writer<'a>,
+    line_number: u64,
+    progress: Progress,
 }
 
 /// Produces all records and returns a summary per partition.
 pub async fn run(client: Client, registry: Settings, args: ProduceArgs) -> Result<Output, String> {
-    let options = options(&args)?;
     let headers = args.headers.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
-    let encoder = Box::pin(Encoder::load(&client.host, &registry, &args)).await?;
-    let partitions = client.topic(&args.topic).await?.partitions;
-    let partition_count = partitions.len();
-    if let Some(partition) = args.partition.filter(|p| !(0..partition_count as i32).contains(p)) {
-        return Err(no_such_partition(&args.topic, partition).into());
-    }
-    let first = partitions.iter().find(|p| p.partition_index == args.partition.unwrap_or(0));
-    reach_any_broker(&client, first.map(|p| p.leader_id)).await?;
-    // From now on, a refused connection means that a broker has failed, and another replica may take over.
-    let cluster = client.cluster.retrying_unconnected();
-    let input = if args.values.is_empty() { read_lines(args.raw) } else { given_lines(&args.values) };
-    let mut writer = Writer {
-        producer: Producer::new(&client.host, &cluster, options).await.map_err(to_message)?,
-        topic: Str::from(args.topic),
-        fixed_partition: args.partition,
-        partitioner: Partitioner::new(partition_count, 0),
-        separator: args.key_separator,
-        headers,
-        encoder,
-        turn_bytes: 0,
-        sent: BTreeMap::new(),
+    let mut pipeline = Pipeline {
+        text: TextInput::new(&args),
+        objects: args.input.map(|_| Objects::default()),
+        headers: &headers,
+        encoder: Box::pin(Encoder::load(&client.host, &registry, &args)).await?,
+        writer: Box::pin(Writer::connect(&client, &args)).await?,
+        line_number: 0,
+        progress: progress(&client),
     };
-    let written = writer.write_all(&client, input).await;
-    let flushed = writer.producer.flush().await;
+    if let Some(word) =
+        args.key_separator.as_ref().filter(|it| it.chars().next().is_none_or(char::is_alphanumeric))
+    {
+        pipeline
+            .progress
+            .say(&format!("-k makes {word:?} the separator between key and value; --key sets a key"));
+    }
+    let input = match args.values.as_slice() {
+        _ if args.tombstone && args.key.is_some() => given_lines(&[String::new()]),
+        [] => read_lines(args.raw),
+        values => given_lines(values),
+    };
+    let written = pipeline.write_all(&client, input).await;
     // A failed batch is reported first, because an error about a line says that the earlier ones were written.
-    flushed.map_err(to_message).and(written)?;
-    writer.summary().await.map_err(to_message)
+    pipeline.writer.flush().await.and(written)?;
+    pipeline.writer.summary().await
 }
 
-/// Fails if no advertised address is reachable, which retries would not change. It starts with `leader`, whose
-/// connection the producer needs anyway.
-async fn reach_any_broker(client: &Client, leader: Option<i32>) -> Result<(), String> {
-    let mut ids: Vec<i32> = client.cluster.view().brokers.keys().copied().collect();
-    ids.sort_by_key(|id| Some(*id) != leader);
-    let mut result = Ok(());
-    for id in ids {
-        match client.broker(id)?.session().await {
-            Ok(_) => return Ok(()),
-            Err(error) => result = result.and(Err(to_message(error))),
-        }
-    }
-    result
-}
-
-fn options(args: &ProduceArgs) -> Result<ProducerOptions, String> {
-    let compression = Compression::from_name(&args.compression).ok_or_else(|| {
-        format!("unknown compression {:?}; expected none, gzip, snappy, lz4 or zstd", args.compression)
-    })?;
-    let acks = match args.acks.as_str() {
-        "all" | "-1" => Acks::All,
-        "1" => Acks::Leader,
-        "0" => Acks::None,
-        other => return Err(format!("invalid --acks {other:?}; expected all, 1 or 0")),
-    };
-    Ok(ProducerOptions { acks, compression, stops_at_failure: true, ..ProducerOptions::default() })
-}
-
-impl Writer {
-    async fn write_all(&mut self, client: &Client, mut input: mpsc::Receiver<Chunk>) -> Result<(), String> {
-        let mut progress = progress(client);
+impl<'a> Pipeline<'a> {
+    async fn write_all(&mut self, client: &Client, mut input: Chunks) -> Result<(), String> {
         loop {
             // Cancellation is safe: neither call takes anything before it completes.
             let chunk = tokio::select! {
                 biased;
-                error = self.producer.failure() => return Err(to_message(error)),
+                error = self.writer.failure() => return Err(error),
                 chunk = input.recv() => chunk,
             };
-            let Some(chunk) = chunk else { return Ok(()) };
+            let Some(chunk) = chunk else { break };
+            let chunk =
+                chunk.map_err(|error| self.stopped(&format!("cannot read standard input: {error}")))?;
             let now_ms = client.host.clock().wall_ms();
             let mut count = 0;
             for line in chunk.lines() {
-                self.write(line, now_ms).await?;
-                count += 1;
+                count += self.write_line(line, now_ms).await?;
             }
-            progress.add(count);
+            self.progress.add(count);
             // The producer's task runs on this thread.
             tokio::task::yield_now().await;
-            if self.turn_bytes >= TURN_BYTES || self.turn_bytes > 0 && input.is_empty() {
-                self.partitioner.advance();
-                self.turn_bytes = 0;
-            }
+            self.writer.end_chunk(input.is_empty());
         }
-    }
-
-    async fn write(&mut self, line: &[u8], timestamp_ms: i64) -> Result<(), String> {
-        let (mut key, mut value) = split(line, self.separator.as_deref());
-        let mut headers = self.headers.as_slice();
-        let encoded;
-        if let Some(encoder) = &mut self.encoder {
-            let Some(record) = encoder.encode((key, value), headers)? else { return Ok(()) };
-            encoded = record;
-            (key, value, headers) =
-                (encoded.key.as_deref(), encoded.value.as_slice(), encoded.headers.as_slice());
-        }
-        let partition = self.fixed_partition.unwrap_or_else(|| self.partitioner.partition(key));
-        let record = NewRecord { timestamp_ms, key, value: Some(value), headers };
-        // The broker may reject a long line. The output then ends exactly before it, in all partitions.
-        let is_long = line.len() >= TURN_BYTES;
-        if is_long {
-            self.producer.flush().await.map_err(to_message)?;
-        }
-        let ticket = self.producer.send(&self.topic, partition, record).await.map_err(to_message)?;
-        if is_long {
-            self.producer.flush().await.map_err(to_message)?;
-        }
-        self.turn_bytes += line.len() + 1;
-        match self.sent.get_mut(&partition) {
-            Some(sent) => *sent = (sent.0 + 1, ticket),
-            None => drop(self.sent.insert(partition, (1, ticket))),
+        if self.objects.as_ref().is_some_and(Objects::is_open) {
+            return Err(self.bad_line("the input ends inside a record"));
         }
         Ok(())
     }
 
-    async fn summary(&self) -> Result<Output, ClientError> {
-        let mut output = Output::new(&["topic", "partition", "records", "last_offset"]);
-        for (partition, (records, last)) in &self.sent {
-            let last_offset = last.offset().await?;
-            output.row(vec![
-                self.topic.as_str().into(),
-                (*partition).into(),
-                (*records).into(),
-                last_offset.into(),
-            ]);
+    /// Returns the number of its records.
+    async fn write_line(&mut self, mut line: &[u8], now_ms: i64) -> Result<u64, String> {
+        self.line_number += 1;
+        let mut count = 0;
+        while let Some(objects) = &mut self.objects {
+            let Some(input) = objects.take(&mut line).map_err(|why| self.bad_line(&why))? else {
+                return Ok(count);
+            };
+            self.write(input, now_ms).await?;
+            count += 1;
         }
-        Ok(output)
+        if self.line_number == 1 && line.starts_with(br#"{"headers":["#) {
+            self.progress.say(
+                "each line becomes a value; to read what `weir consume -o json` prints, add --input json",
+            );
+        }
+        let Some(input) = self.text.read(line).map_err(|why| self.bad_line(&why))? else { return Ok(0) };
+        self.write(input, now_ms).await.map(|()| 1)
+    }
+
+    async fn write<'b>(&mut self, mut input: Input<'b>, now_ms: i64) -> Result<(), String>
+    where
+        'a: 'b,
+    {
+        match input.headers.is_empty() {
+            true => input.headers = self.headers.into(),
+            false => input.headers.to_mut().extend_from_slice(self.headers),
+        }
+        self.encoder.encode(&mut input, self.line_number).await.map_err(|why| self.stopped(&why))?;
+        let partition = self.writer.partition_of(&input).map_err(|why| self.bad_line(&why))?;
+        let record = NewRecord {
+            timestamp_ms: input.timestamp_ms.unwrap_or(now_ms),
+            key: input.key.bytes.as_deref(),
+            value: input.value.bytes.as_deref(),
+            headers: &input.headers,
+        };
+        self.writer.send(partition, record).await
+    }
+
+    fn bad_line(&self, why: &str) -> String {
+        self.stopped(&format!("line {}: {why}", self.line_number))
+    }
+
+    fn stopped(&self, why: &str) -> String {
+        let before = match (self.writer.has_written(), &self.objects) {
+            (false, _) => "nothing was",
+            (true, None) => "only the lines before it were",
+            (true, Some(_)) => "only the records before it were",
+        };
+        format!("{}; {before} written", printable(why))
     }
 }
 
@@ -192,28 +172,29 @@ fn header(text: &str) -> Result<RecordHeader, String> {
     Ok(RecordHeader { key: key.to_owned().into(), value: Some(value.to_owned().into()) })
 }
 
-fn given_lines(values: &[String]) -> mpsc::Receiver<Chunk> {
+fn given_lines(values: &[String]) -> Chunks {
     let mut chunk = Chunk::default();
     for value in values {
         chunk.push(value.as_bytes(), &[]);
     }
     let (sender, receiver) = mpsc::channel(1);
-    sender.try_send(chunk).expect("the channel is empty");
+    sender.try_send(Ok(chunk)).expect("the channel is empty");
     receiver
 }
 
 /// Reads standard input on a separate thread, because a terminal can block indefinitely.
 #[allow(clippy::disallowed_methods)]
-fn read_lines(is_raw: bool) -> mpsc::Receiver<Chunk> {
+fn read_lines(is_raw: bool) -> Chunks {
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     std::thread::spawn(move || {
         let mut input = BufReader::with_capacity(READ_BYTES, std::io::stdin().lock());
         let mut lines = lines::Lines::new(is_raw);
         loop {
             let (chunk, read) = match input.fill_buf() {
-                Ok(bytes) if !bytes.is_empty() => (lines.push(bytes), bytes.len()),
+                Ok(bytes) if !bytes.is_empty() => (Ok(lines.push(bytes)), bytes.len()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                _ => (lines.finish(), 0),
+                Err(error) => (Err(error), 0),
+                Ok(_) => (Ok(lines.finish()), 0),
             };
             input.consume(read);
             if sender.blocking_send(chunk).is_err() || read == 0 {
@@ -222,26 +203,4 @@ fn read_lines(is_raw: bool) -> mpsc::Receiver<Chunk> {
         }
     });
     receiver
-}
-
-/// Returns the key and the value.
-fn split<'a>(line: &'a [u8], separator: Option<&str>) -> (Option<&'a [u8]>, &'a [u8]) {
-    let Some(separator) = separator.map(str::as_bytes).filter(|s| !s.is_empty()) else { return (None, line) };
-    match memchr::memchr_iter(separator[0], line).find(|at| line[*at..].starts_with(separator)) {
-        Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),
-        None => (None, line),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_is_split_at_the_first_separator() {
-        assert_eq!(split(b"k:v:w", Some(":")), (Some(&b"k"[..]), &b"v:w"[..]));
-        assert_eq!(split(b"k:v::w", Some("::")), (Some(&b"k:v"[..]), &b"w"[..]));
-        assert_eq!(split(b"k:v", None).0, None);
-        assert_eq!(split(b"kv", Some(":")).1, b"kv");
-    }
 }

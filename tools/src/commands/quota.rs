@@ -3,7 +3,7 @@
 use admin::quotas::{alter, describe, parse_change, removal};
 use admin::{Client, pasted};
 use protocol::Str;
-use protocol::messages::alter_client_quotas_request::EntityData;
+use protocol::messages::alter_client_quotas_request::{EntityData, OpData};
 use serde_json::{Value, json};
 
 use crate::cli::{QuotaCommand, QuotaEntity};
@@ -14,11 +14,14 @@ const DEFAULT: &str = "<default>";
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: QuotaCommand) -> Result<Output, String> {
-    match command {
-        QuotaCommand::List => {}
+    let (entity, ops): (_, Vec<OpData>) = match command {
+        QuotaCommand::List => return list(&client, &[]).await,
+        QuotaCommand::Describe(entity) => {
+            return list(&client, &parts(&entity, |_, name| pasted::name(name)).unwrap_or_default()).await;
+        }
         QuotaCommand::Set { entity, quotas } => {
             let ops = quotas.iter().map(|text| parse_change(text)).collect::<Result<_, _>>()?;
-            alter(&client, parts(&entity, |_, name| pasted::name(name))?, ops).await?;
+            (parts(&entity, |_, name| pasted::name(name))?, ops)
         }
         QuotaCommand::Delete { entity, quotas } => {
             let known = describe(&client).await?;
@@ -27,10 +30,15 @@ pub async fn run(client: Client, command: QuotaCommand) -> Result<Output, String
                 parts.any(|part| part.entity_type == *kind && part.entity_name.as_deref() == Some(name))
             };
             let parts = parts(&entity, |kind, name| pasted::existing(name, |name| is_known(kind, name)))?;
-            alter(&client, parts, quotas.iter().map(|name| removal(pasted::name(name))).collect()).await?;
+            (parts, quotas.iter().map(|name| removal(pasted::name(name))).collect())
         }
+    };
+    let mut changes = Output::new(&["quota", "value"]);
+    for op in &ops {
+        changes.row(vec![op.key.as_str().into(), (!op.remove).then_some(op.value).into()]);
     }
-    list(&client).await
+    alter(&client, entity, ops).await?;
+    if client.is_dry_run { Ok(changes) } else { list(&client, &[]).await }
 }
 
 /// Builds the components of a quota entity. `name_of` maps an entity type and the user's input to a name.
@@ -58,9 +66,19 @@ fn parts(
     if parts.is_empty() { Err(missing.to_owned()) } else { Ok(parts) }
 }
 
-async fn list(client: &Client) -> Result<Output, String> {
+/// The quotas of the entities that have all the `wanted` components.
+async fn list(client: &Client, wanted: &[EntityData]) -> Result<Output, String> {
     let mut output = Output::new(&["user", "client_id", "ip", "topic", "quota", "value"]);
     for entry in describe(client).await? {
+        let has = |part: &EntityData| {
+            entry
+                .entity
+                .iter()
+                .any(|it| it.entity_type == part.entity_type && it.entity_name == part.entity_name)
+        };
+        if !wanted.iter().all(has) {
+            continue;
+        }
         let named = |kind: &str| -> Value {
             let part = entry.entity.iter().find(|part| part.entity_type == *kind);
             part.map_or(Value::Null, |part| json!(part.entity_name.as_deref().unwrap_or(DEFAULT)))

@@ -40,7 +40,7 @@ const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.
 pub(super) struct Destination {
-    client: Client,
+    pub(super) client: Client,
     wait_limit: WaitLimit,
     pub(super) bucket: Bucket,
     pub(super) layout: Layout,

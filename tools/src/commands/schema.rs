@@ -1,11 +1,13 @@
 //! `weir schema`: manages the subjects of any registry with Confluent's REST API.
 
 pub mod connection;
+mod discovery;
+mod dry_run;
 mod file;
 mod import;
 mod show;
 
-use admin::registry::{Deleted, RegistryClient, RegistryError, Version, codes};
+use admin::registry::{Deleted, RegistryClient, RegistryError, Version, VersionName, codes};
 use host::Host;
 use schemas::compatibility::Level;
 use serde_json::Value;
@@ -34,10 +36,17 @@ impl From<String> for Failure {
     }
 }
 
-pub async fn run(host: Host, settings: Settings, command: SchemaCommand) -> Result<Output, String> {
-    let registry = settings.connect(&host)?;
+pub async fn run(
+    host: Host,
+    settings: Settings,
+    mut command: SchemaCommand,
+    is_dry_run: bool,
+) -> Result<Output, String> {
+    let registry = settings.connect(&host).await?;
     let client = &registry.client;
+    split_version(client, &mut command).await?;
     let result = match command {
+        _ if is_dry_run => Box::pin(dry_run::run(client, command)).await,
         SchemaCommand::List { prefix, deleted } => show::subjects(client, prefix.as_deref(), deleted).await,
         SchemaCommand::Versions { subject, deleted } => show::versions(client, &subject, deleted).await,
         SchemaCommand::Show { subject, id: Some(id), .. } => {
@@ -61,7 +70,8 @@ pub async fn run(host: Host, settings: Settings, command: SchemaCommand) -> Resu
             mode(client, subject.as_deref(), set.map(|mode| (mode, force)), reset).await
         }
         SchemaCommand::Import(args) => {
-            let source = settings.of_source(&args.source, args.source_config.as_deref())?.connect(&host)?;
+            let source =
+                settings.of_source(&args.source, args.source_config.as_deref())?.connect(&host).await?;
             return Box::pin(import::run(&host, &source, &registry, args.dry_run)).await;
         }
     };
@@ -71,8 +81,36 @@ pub async fn run(host: Host, settings: Settings, command: SchemaCommand) -> Resu
     })
 }
 
+/// Reads `SUBJECT@VERSION`, unless a subject has this whole name.
+async fn split_version(client: &RegistryClient, command: &mut SchemaCommand) -> Result<(), String> {
+    let (SchemaCommand::Show { subject: Some(subject), version: Version::Latest, id: None }
+    | SchemaCommand::Delete { subject, version: None, .. }) = command
+    else {
+        return Ok(());
+    };
+    if !subject.contains('@')
+        || !client
+            .versions(subject, Deleted::Included)
+            .await
+            .is_err_and(|error| error.is_not_found() || error.is_denied())
+    {
+        return Ok(());
+    }
+    let named = VersionName::parse(subject)?;
+    if named.subject != *subject {
+        *subject = named.subject;
+        match command {
+            SchemaCommand::Show { version, .. } => *version = named.version,
+            SchemaCommand::Delete { version, .. } => *version = Some(named.version),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 async fn register(client: &RegistryClient, args: &SchemaFileArgs) -> Result<Output, Failure> {
-    let (subject, schema) = (args.subject.as_str(), file::definition(client, args).await?);
+    let subject = args.subject.as_str();
+    let schema = file::definition(client, args).await?;
     let before = match client.versions(subject, Deleted::Hidden).await {
         Err(error) if error.is_not_found() => Vec::new(),
         versions => versions?,
@@ -81,8 +119,7 @@ async fn register(client: &RegistryClient, args: &SchemaFileArgs) -> Result<Outp
         Err(error) if error.status() == Some(409) => {
             let reasons = client.check(subject, None, &schema, args.normalize).await.map(|it| it.reasons());
             let reasons = reasons.ok().filter(|reasons| !reasons.is_empty()).ok_or(error)?;
-            let lines: String = reasons.iter().map(|reason| format!("\n  {}", printable(reason))).collect();
-            return Err(format!("{}:{lines}", incompatible(subject)).into());
+            return Err(refusal(subject, &reasons));
         }
         id => id?,
     };
@@ -97,6 +134,11 @@ async fn register(client: &RegistryClient, args: &SchemaFileArgs) -> Result<Outp
     Ok(output)
 }
 
+fn refusal(subject: &str, reasons: &[String]) -> Failure {
+    let lines: String = reasons.iter().map(|reason| format!("\n  {}", printable(reason))).collect();
+    format!("{}:{lines}", incompatible(subject)).into()
+}
+
 fn incompatible(subject: &str) -> String {
     format!("the schema is not compatible with the subject {}", printable(subject))
 }
@@ -106,7 +148,8 @@ async fn check(
     args: &SchemaFileArgs,
     version: Option<Version>,
 ) -> Result<Output, Failure> {
-    let (subject, schema) = (args.subject.as_str(), file::definition(client, args).await?);
+    let subject = args.subject.as_str();
+    let schema = file::definition(client, args).await?;
     let verdict = client.check(subject, version, &schema, args.normalize).await?;
     let (level, _) = client.level(Some(subject)).await?;
     let facts = vec![

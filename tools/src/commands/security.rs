@@ -10,8 +10,6 @@
 #![allow(clippy::disallowed_methods)] // The operator's files.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,6 +23,7 @@ use rcgen::{
 
 use crate::cli::SecurityCommand;
 use crate::output::Output;
+use crate::user_files::write;
 
 const AUTHORITY: &str = "weir authority";
 /// The principal of every node, and of the administrator.
@@ -57,14 +56,20 @@ struct Features {
 /// Runs the command and returns its output.
 pub fn run(host: &Host, command: SecurityCommand) -> Result<Output, String> {
     match command {
-        SecurityCommand::Init { dir, nodes, schema_registry, aws, iam } => {
+        SecurityCommand::Init { dir, nodes, dry_run: true, .. } => preview(&dir, &nodes),
+        SecurityCommand::Init { dir, nodes, schema_registry, aws, iam, dry_run: false } => {
             init(host, &dir, &nodes, Features { has_registry: schema_registry, has_aws: aws, has_iam: iam })
         }
-        SecurityCommand::Certificate { dir, name, hosts, out } => {
+        SecurityCommand::Certificate { dir, name, hosts, out, dry_run } => {
             let authority = Authority::read(&dir)?;
             let out = out.unwrap_or_else(|| dir.join(format!("{name}.pem")));
-            write(&out, &authority.certificate(host, &name, &hosts)?, true)?;
-            Ok(written([out.as_path()]))
+            let certificate = authority.certificate(host, &name, &hosts)?;
+            let mut output = written([out.as_path()]);
+            match dry_run {
+                true => output.note_dry_run(),
+                false => write(&out, &certificate, true)?,
+            }
+            Ok(output)
         }
     }
 }
@@ -124,19 +129,6 @@ impl Authority {
         let signed = params.signed_by(&key, &self.0).map_err(|e| e.to_string())?;
         Ok(signed.pem() + &key.serialize_pem())
     }
-}
-
-/// Writes a file. A secret file is created with owner-only permissions.
-fn write(path: &Path, text: &str, is_secret: bool) -> Result<(), String> {
-    let failed = |e: std::io::Error| format!("{}: {e}", path.display());
-    let new = path.with_extension("new");
-    // A file left by an interrupted run would keep its permissions.
-    let _ = std::fs::remove_file(&new);
-    let mut options = std::fs::OpenOptions::new();
-    options.write(true).create_new(true).mode(if is_secret { 0o600 } else { 0o644 });
-    options.open(&new).and_then(|mut file| file.write_all(text.as_bytes())).map_err(failed)?;
-    // The rename is atomic, so a running node never reads a partial file.
-    std::fs::rename(&new, path).map_err(failed)
 }
 
 /// A `--node` value: `1@a.example.org` or `1@a.example.org:9092`.
@@ -214,6 +206,18 @@ fn nodes(texts: &[String]) -> Result<Vec<Node>, String> {
         nodes.push(Node { id: *id, host: host.clone(), port, shares_host });
     }
     Ok(nodes)
+}
+
+fn preview(dir: &Path, named: &[String]) -> Result<Output, String> {
+    let mut files = vec![dir.join("authority.pem")];
+    files.extend(nodes(named)?.iter().map(|node| dir.join(format!("server-{}.properties", node.id))));
+    files.push(dir.join("admin.properties"));
+    if dir.exists() || dir.parent().is_some_and(|parent| !parent.join(".").is_dir()) {
+        return Err(format!("{}: expected a new name in an existing directory", dir.display()));
+    }
+    let mut output = written(files.iter().map(|path| path.as_path()));
+    output.note_dry_run();
+    Ok(output)
 }
 
 fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result<Output, String> {

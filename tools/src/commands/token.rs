@@ -3,7 +3,6 @@
 //! The client uses SCRAM with `tokenauth=true`, the token id as user name and the HMAC as password.
 
 use admin::client::{Client, check_code};
-use admin::moment::duration_ms;
 use admin::pasted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,11 +22,14 @@ use crate::output::Output;
 pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String> {
     match command {
         TokenCommand::List { owners } => list(&client, &owners).await,
+        TokenCommand::Renew { hmac, .. } | TokenCommand::Expire { hmac } if client.is_dry_run => {
+            find(&client, &hmac).await
+        }
         TokenCommand::Create { owner, renewers, lifetime } => {
-            create(&client, owner.as_deref(), &renewers, lifetime.as_deref()).await
+            create(&client, owner.as_deref(), &renewers, lifetime).await
         }
         TokenCommand::Renew { hmac, period } => {
-            let renew_period_ms = period.as_deref().map_or(Ok(-1), duration_ms)?;
+            let renew_period_ms = period.unwrap_or(-1);
             let request =
                 RenewDelegationTokenRequest { hmac: bytes_of(&hmac)?, renew_period_ms, ..Default::default() };
             let response = client.call_controller(&request).await?;
@@ -46,6 +48,17 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
             Ok(Output::single(&[("expired", hmac.into())]))
         }
     }
+}
+
+/// The owner and the renewers of a token can describe it.
+async fn find(client: &Client, hmac: &str) -> Result<Output, String> {
+    let hmac = bytes_of(hmac)?;
+    let response =
+        client.call(&DescribeDelegationTokenRequest { owners: None, ..Default::default() }).await?;
+    check_code("cannot list tokens", response.error_code, None)?;
+    let token = response.tokens.iter().find(|token| token.hmac == hmac);
+    let token = token.ok_or("there is no token with this HMAC; see `weir token list`")?;
+    Ok(Output::single(&[("token_id", token.token_id.as_str().into())]))
 }
 
 fn bytes_of(hmac: &str) -> Result<Bytes, String> {
@@ -93,7 +106,7 @@ async fn create(
     client: &Client,
     owner: Option<&str>,
     renewers: &[String],
-    lifetime: Option<&str>,
+    lifetime: Option<i64>,
 ) -> Result<Output, String> {
     let owner = owner.map(principal).transpose()?;
     let renewer = |text: &String| {
@@ -104,9 +117,15 @@ async fn create(
         owner_principal_type: owner.as_ref().map(|owner| owner.kind.clone()),
         owner_principal_name: owner.as_ref().map(|owner| owner.name.clone()),
         renewers: renewers.iter().map(renewer).collect::<Result<_, String>>()?,
-        max_lifetime_ms: lifetime.map_or(Ok(-1), duration_ms)?,
+        max_lifetime_ms: lifetime.unwrap_or(-1),
         ..Default::default()
     };
+    if client.is_dry_run {
+        // The list fails in the same way if tokens are disabled, or if this connection may not use them.
+        list(client, &[]).await?;
+        let owner = owner.map(|owner| owner.to_string());
+        return Ok(Output::single(&[("owner", owner.into()), ("renewers", renewers.join(",").into())]));
+    }
     let token = client.call(&request).await?;
     check_code("cannot create the token", token.error_code, None)?;
     let mut output = Output::new(&COLUMNS);

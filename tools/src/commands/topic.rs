@@ -1,26 +1,21 @@
 //! `weir topic`: create, list, describe, alter, repair, delete, restore, set-aside, delete-records, offsets.
 
-use std::collections::BTreeMap;
-
-use admin::client::{Client, check_code, to_message};
-use admin::topics;
+use admin::configs::{Entity, EntityKind};
+use admin::ownership::{self, Ownership};
+use admin::permissions::{self, Operation};
 use admin::wait_limit::WaitLimit;
-use protocol::messages::DescribeTopicPartitionsRequest;
-use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use protocol::{ErrorCode, Str};
-use serde_json::Value;
-use wire::client::{CallError, ClusterError};
+use admin::{AdminError, Client, topics, units};
+use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use crate::cli::TopicCommand;
-use crate::commands::restore;
+use crate::commands::{config, restore};
 use crate::output::Output;
 
-pub(crate) mod records;
+mod describe;
+mod records;
 pub(crate) mod repair;
 mod set_aside;
 mod storage;
-
-pub use records::timestamp;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, wait_limit: WaitLimit, command: TopicCommand) -> Result<Output, String> {
@@ -35,19 +30,21 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: TopicCommand) -
         }
         TopicCommand::List { internal } => list(&client, internal).await,
         TopicCommand::Describe { names, under_replicated, unavailable } => {
-            describe(&client, &names, Filter { under_replicated, unavailable }).await
+            describe::run(&client, &names, describe::Filter { under_replicated, unavailable }).await
         }
-        TopicCommand::Alter { name, partitions } => alter(&client, &name, partitions).await,
+        TopicCommand::Alter { name, partitions, configs, unset, force } => {
+            alter(&client, name, partitions, config::changes(&configs, &unset)?, force).await
+        }
         TopicCommand::Repair { dry_run } => repair::run(&client, dry_run).await,
-        TopicCommand::Delete { names } => delete(&client, &names).await,
+        TopicCommand::Delete { names, force } => delete(&client, &names, force).await,
         TopicCommand::Restore(args) => restore::deleted_topic::run(&client, wait_limit, args).await,
         TopicCommand::SetAside { name, discard, bucket } => {
             set_aside::run(&client, wait_limit, name.as_deref(), discard, &bucket).await
         }
-        TopicCommand::DeleteRecords { name, before, partitions } => {
-            records::delete(&client, &name, &before, &partitions).await
+        TopicCommand::DeleteRecords { name, before, force, partitions } => {
+            records::delete(&client, &name, &before, &partitions, force).await
         }
-        TopicCommand::Offsets { names, at } => records::offsets(&client, &names, at.as_deref()).await,
+        TopicCommand::Offsets { names, at } => records::offsets(&client, &names, at.as_ref()).await,
     }
 }
 
@@ -65,15 +62,18 @@ async fn create(
     replicas: i16,
     configs: &[String],
 ) -> Result<Output, String> {
-    let configs = configs
-        .iter()
-        .map(|text| text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}")));
-    let configs = configs.collect::<Result<Vec<_>, String>>()?;
+    let mut values = Vec::new();
+    for text in configs {
+        let (name, value) =
+            text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}"))?;
+        values.push((name, units::setting(name.trim(), value)?));
+    }
+    let configs: Vec<_> = values.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let created = topics::create(client, name, partitions, replicas, &configs).await?;
     let mut output = Output::new(TOPIC_COLUMNS);
     output.row(vec![
         name.into(),
-        created.topic_id.to_string().into(),
+        (!client.is_dry_run).then(|| created.topic_id.to_string()).into(),
         created.num_partitions.into(),
         created.replication_factor.into(),
     ]);
@@ -82,135 +82,83 @@ async fn create(
 
 async fn list(client: &Client, internal: bool) -> Result<Output, String> {
     let metadata = client.metadata(None).await?;
-    let mut topics: Vec<_> = metadata.topics.iter().filter(|t| internal || !t.is_internal).collect();
+    let ownership = ownership::read(client, &[]).await?;
+    let owner_of = |name: Option<&str>| ownership.of_topic(name?).map(|owner| owner.to_string());
+    let mut topics = metadata.topics;
+    topics.retain(|t| internal || !t.is_internal && owner_of(t.name.as_deref()).is_none());
     topics.sort_by_key(|t| t.name.clone());
-    let mut output = Output::new(TOPIC_COLUMNS);
+    let mut output = Output::new(TOPIC_COLUMNS).with_optional(&["owner"]);
     for t in topics {
         let replicas = t.partitions.iter().map(|p| p.replica_nodes.len()).max().unwrap_or(0);
-        output.row(vec![
+        let mut row = vec![
             t.name.as_deref().unwrap_or_default().into(),
             t.topic_id.to_string().into(),
             t.partitions.len().into(),
             replicas.into(),
-        ]);
+        ];
+        row.extend(owner_of(t.name.as_deref()).map(serde_json::Value::from));
+        output.row(row);
     }
     Ok(output)
 }
 
-/// Selects the partitions to show. If no flag is set, all are shown.
-#[derive(Clone, Copy)]
-struct Filter {
-    under_replicated: bool,
-    unavailable: bool,
-}
-
-async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<Output, String> {
-    let metadata = client.metadata(if names.is_empty() { None } else { Some(names) }).await?;
-    let mut topics = metadata.topics;
-    topics.sort_by_key(|t| t.name.clone());
-    for t in &topics {
-        let name = t.name.as_deref().unwrap_or_default();
-        if ErrorCode::from_code(t.error_code) == ErrorCode::UnknownTopicOrPartition {
-            return Err(format!("topic {name} does not exist; see `weir topic list`"));
-        }
-        check_code(&format!("topic {name}"), t.error_code, None)?;
+async fn alter(
+    client: &Client,
+    name: String,
+    partitions: Option<i32>,
+    changes: Vec<AlterableConfig>,
+    force: bool,
+) -> Result<Output, String> {
+    let topic = Entity { kind: EntityKind::Topic, name };
+    let Some(partitions) = partitions else { return config::alter(client, &topic, changes, force).await };
+    let mut output =
+        Output::single(&[("topic", topic.name.as_str().into()), ("partitions", partitions.into())]);
+    if !changes.is_empty() {
+        // A mistake in one part must leave the other unchanged too.
+        topics::grow(&client.clone().with_dry_run(true), &topic.name, partitions).await?;
+        output.remarks = config::alter(client, &topic, changes, force).await?.remarks;
     }
-    let elrs = eligible_leaders(client, topics.iter().filter_map(|t| t.name.clone()).collect()).await?;
-    let storage = storage::Storage::read(client, &topics).await;
-    let columns = [
-        "topic",
-        "partition",
-        "leader",
-        "leader_epoch",
-        "replicas",
-        "isr",
-        "elr",
-        "last_known_elr",
-        "offline",
-        "dirty_bytes",
-    ];
-    let mut output = Output::new(&columns).with_optional(storage::TIER_COLUMNS);
-    for t in &topics {
-        let name = t.name.clone().unwrap_or_default();
-        let mut partitions: Vec<_> = t.partitions.iter().collect();
-        partitions.sort_by_key(|p| p.partition_index);
-        for p in partitions {
-            let is_under_replicated = p.isr_nodes.len() < p.replica_nodes.len();
-            if filter.under_replicated && !is_under_replicated || filter.unavailable && p.leader_id >= 0 {
-                continue;
-            }
-            let (elr, last_known) = elrs.get(&(name.clone(), p.partition_index)).cloned().unwrap_or_default();
-            let mut row = vec![
-                name.as_str().into(),
-                p.partition_index.into(),
-                if p.leader_id < 0 { Value::Null } else { p.leader_id.into() },
-                p.leader_epoch.into(),
-                p.replica_nodes.clone().into(),
-                p.isr_nodes.clone().into(),
-                elr.into(),
-                last_known.into(),
-                p.offline_replicas.clone().into(),
-            ];
-            row.extend(storage.cells(&(name.clone(), p.partition_index)));
-            output.row(row);
-        }
-    }
-    output.remarks.notes.extend(storage.incomplete(&topics));
-    if topics.iter().any(|t| t.is_internal) {
-        repair::advise(client, &mut output).await;
-    }
+    topics::grow(client, &topic.name, partitions).await?;
     Ok(output)
 }
 
-type EligibleLeaders = BTreeMap<(Str, i32), (Vec<i32>, Vec<i32>)>;
-
-/// The eligible leader replicas (KIP-966) and the last known ones. Empty if the brokers do not support the request.
-async fn eligible_leaders(client: &Client, mut names: Vec<Str>) -> Result<EligibleLeaders, String> {
-    names.sort_unstable();
-    let mut found = BTreeMap::new();
-    let mut cursor: Option<Cursor> = None;
-    loop {
-        // Omit topics before the cursor, as Kafka's client does.
-        let from = cursor.as_ref().map_or(0, |c| names.partition_point(|name| *name < c.topic_name));
-        let topics =
-            names[from..].iter().map(|name| TopicRequest { name: name.clone(), ..Default::default() });
-        let request = DescribeTopicPartitionsRequest {
-            topics: topics.collect(),
-            cursor: cursor.take(),
-            ..Default::default()
-        };
-        let response = match client.cluster.call_any(&request, true).await {
-            Err(ClusterError::Call(CallError::NoVersion { .. })) => return Ok(found),
-            response => response.map_err(to_message)?,
-        };
-        for topic in response.topics {
-            let name = topic.name.unwrap_or_default().detached();
-            for p in topic.partitions {
-                let elr = p.eligible_leader_replicas.unwrap_or_default();
-                found.insert((name.clone(), p.partition_index), (elr, p.last_known_elr.unwrap_or_default()));
-            }
+async fn delete(client: &Client, names: &[String], force: bool) -> Result<Output, String> {
+    let ownership = ownership::read(client, names).await?;
+    let mut results: Vec<(protocol::Str, _)> = Vec::new();
+    let mut accepted = Vec::new();
+    for name in names {
+        match check_deletion(client, &ownership, name, "topic delete", force).await {
+            Ok(()) if !client.is_dry_run => accepted.push(name.clone()),
+            result => results.push((name.as_str().into(), result)),
         }
-        let Some(next) = response.next_cursor else { return Ok(found) };
-        cursor = Some(Cursor {
-            topic_name: next.topic_name,
-            partition_index: next.partition_index,
-            ..Default::default()
-        });
     }
-}
-
-async fn alter(client: &Client, name: &str, partitions: i32) -> Result<Output, String> {
-    topics::grow(client, name, partitions).await?;
-    Ok(Output::single(&[("topic", name.into()), ("partitions", partitions.into())]))
-}
-
-async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
+    if !accepted.is_empty() {
+        results.extend(topics::delete_or_force(client, &accepted, force).await?);
+    }
     let mut output = Output::new(&["topic", "deleted"]);
-    for (name, result) in topics::delete(client, names).await? {
+    for (name, result) in results {
         output.row(vec![name.as_str().into(), result.is_ok().into()]);
-        if let Err(why) = result {
-            output.failure(why);
+        match result {
+            Ok(()) => output.remarks.notes.extend(ownership.notes(&name)),
+            Err(why) => output.failure(why),
         }
     }
     Ok(output)
+}
+
+/// Kafka and earlier releases protect no topic. A request that deletes cannot be validated.
+async fn check_deletion(
+    client: &Client,
+    ownership: &Ownership,
+    name: &str,
+    command: &str,
+    force: bool,
+) -> Result<(), AdminError> {
+    if !force {
+        ownership.check_topic(name, command)?;
+    }
+    if client.is_dry_run {
+        permissions::check_topic(client, name, Operation::Delete).await?;
+    }
+    Ok(())
 }

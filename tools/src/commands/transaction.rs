@@ -1,7 +1,6 @@
 //! `weir transaction`: list, describe, abort, find hanging transactions.
 
 use admin::client::Client;
-use admin::moment;
 use admin::transactions::hanging::{self, Finding, Status};
 use admin::transactions::{self, IDLE_STATES, OPEN_STATES, coordinators, partition_names};
 use protocol::messages::ListTransactionsRequest;
@@ -32,8 +31,8 @@ async fn list(client: &Client, args: TransactionListArgs) -> Result<Output, Stri
         producer_id_filters: args.producer_ids,
         ..Default::default()
     };
-    if let Some(duration) = &args.open_for {
-        request.duration_filter = moment::duration_ms(duration)?;
+    if let Some(ms) = args.open_for {
+        request.duration_filter = ms;
         // The duration filter alone also matches transactions that have ended.
         request.state_filters = OPEN_STATES.map(Str::from_static).to_vec();
     }

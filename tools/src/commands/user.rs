@@ -1,24 +1,29 @@
 //! `weir user`: manages SCRAM users and access keys. The command sends only the salted password to the cluster.
 
-use std::io::Read;
 use std::num::NonZeroU32;
 use std::path::Path;
 
-use admin::{Client, access_keys, pasted, users};
+use admin::{Client, ErrorKind, access_keys, pasted, users};
 use protocol::calendar::in_utc;
 use protocol::scram::ScramMechanism;
 
-use crate::cli::{KeyCommand, Mechanism, UserCommand};
+use crate::cli::{KeyCommand, PasswordArgs, UserCommand};
 use crate::output::Output;
+use crate::user_files;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: UserCommand) -> Result<Output, String> {
     match command {
         UserCommand::List => list(&client).await,
-        UserCommand::Set { name, password_file, mechanisms, iterations } => {
-            let iterations = NonZeroU32::new(iterations).ok_or("--iterations must be 4096 to 16384")?;
-            set(&client, pasted::name(&name), password_file.as_deref(), &mechanisms, iterations).await
+        UserCommand::Describe { name } => describe(&client, pasted::name(&name)).await,
+        UserCommand::Create(args) => {
+            let name = pasted::name(&args.name);
+            if users::list(&client).await?.iter().any(|it| it.user == *name) {
+                return Err(format!("the user {name} already exists; `weir user set` changes the password"));
+            }
+            set(&client, &args).await
         }
+        UserCommand::Set(args) => set(&client, &args).await,
         UserCommand::Key(command) => key(&client, command).await,
         UserCommand::Delete { name } => delete(&client, &name).await,
     }
@@ -39,13 +44,31 @@ async fn list(client: &Client) -> Result<Output, String> {
     Ok(output)
 }
 
-async fn set(
-    client: &Client,
-    name: &str,
-    password_file: Option<&Path>,
-    mechanisms: &[Mechanism],
-    iterations: NonZeroU32,
-) -> Result<Output, String> {
+async fn describe(client: &Client, name: &str) -> Result<Output, String> {
+    let keys = match access_keys::list(client).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported => Vec::new(),
+        keys => keys?,
+    };
+    let keys: Vec<String> = keys.into_iter().filter(|key| key.user == name).map(|key| key.id).collect();
+    let user = users::list(client).await?.into_iter().find(|it| it.user == *name);
+    if user.is_none() && keys.is_empty() {
+        return Err(format!("there is no user {name}; see `weir user list`"));
+    }
+    let facts = vec![("user", name.into()), ("access_keys", keys.into())];
+    let mut output = Output::about("mechanisms", facts, &["mechanism", "iterations"]);
+    for info in user.unwrap_or_default().credential_infos {
+        let mechanism = ScramMechanism::from_code(info.mechanism).map(ScramMechanism::name);
+        output.row(vec![mechanism.into(), info.iterations.into()]);
+    }
+    Ok(output)
+}
+
+async fn set(client: &Client, args: &PasswordArgs) -> Result<Output, String> {
+    let PasswordArgs { name, password_file, mechanisms, iterations } = args;
+    let name = pasted::name(name);
+    let allowed = ScramMechanism::ITERATIONS_MIN..=ScramMechanism::ITERATIONS_MAX;
+    let iterations = NonZeroU32::new(*iterations).filter(|it| allowed.contains(&it.get().cast_signed()));
+    let iterations = iterations.ok_or("--iterations must be 4096 to 16384")?;
     let is_made_up = password_file.is_none();
     let password = match password_file {
         Some(path) => read_password(path)?,
@@ -57,7 +80,7 @@ async fn set(
     let mut output = Output::new(&["user", "mechanisms", "password"]);
     let names: Vec<&str> = mechanisms.iter().map(|mechanism| mechanism.name()).collect();
     let shown = if is_made_up { password } else { "as given".to_owned() };
-    output.row(vec![name.into(), names.join(",").into(), shown.into()]);
+    output.row(vec![name.into(), names.join(",").into(), (!client.is_dry_run).then_some(shown).into()]);
     Ok(output)
 }
 
@@ -74,7 +97,10 @@ async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {
         KeyCommand::List { user } => {
             output = Output::new(&["user", "access_key_id", "created"]);
             let keys = access_keys::list(client).await?.into_iter();
-            for key in keys.filter(|key| user.as_ref().is_none_or(|user| key.user == pasted::name(user))) {
+            for key in keys.filter(|key| {
+                user.as_ref()
+                    .is_none_or(|user| [key.user.as_str(), key.id.as_str()].contains(&pasted::name(user)))
+            }) {
                 output.row(vec![key.user.into(), key.id.into(), in_utc(key.created_ms).into()]);
             }
         }
@@ -82,6 +108,9 @@ async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {
             let secret = secret_file.as_deref().map(read_password).transpose()?;
             let given = id.zip(secret.map(|secret| secret.trim().to_owned()));
             let (id, secret) = access_keys::create(client, pasted::name(&user), given).await?;
+            if client.is_dry_run {
+                return Ok(Output::single(&[("user", pasted::name(&user).into())]));
+            }
             output = Output::single(&[
                 ("user", pasted::name(&user).into()),
                 ("access_key_id", id.into()),
@@ -97,15 +126,9 @@ async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {
 }
 
 /// Reads a one-line password without its line ending.
-#[allow(clippy::disallowed_methods)] // Reads the operator's file or standard input.
 fn read_password(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    let read = match path == Path::new("-") {
-        true => std::io::stdin().read_to_string(&mut text).map(drop),
-        false => std::fs::read_to_string(path).map(|read| text = read),
-    };
-    read.map_err(|error| format!("{}: {error}", path.display()))?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let text = user_files::read_text(path)?;
+    let password = text.trim_end_matches('\n');
     match password {
         "" => Err(format!("{}: the password is empty", path.display())),
         password if password.contains('\n') => {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use admin::client::to_message;
 use admin::offsets::{EARLIEST, LATEST};
+use admin::units;
 use wire::client::{Cluster, NamedPartition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,9 @@ impl Start {
             "earliest" => Some(Start::Earliest),
             "latest" => Some(Start::Latest),
             "none" => Some(Start::Nowhere),
-            other => other.strip_prefix("by_duration:").and_then(duration).map(Start::Within),
+            other => {
+                other.strip_prefix("by_duration:").and_then(|age| units::period(age).ok()).map(Start::Within)
+            }
         };
         known.ok_or_else(|| {
             format!("auto.offset.reset is {text:?}; expected earliest, latest, none or e.g. by_duration:P1D")
@@ -54,26 +57,6 @@ impl Start {
             }
         }
     }
-}
-
-/// Parses the ISO 8601 subset of Java's `Duration`, in lower case: `p1dt2h3m4.5s`.
-fn duration(text: &str) -> Option<Duration> {
-    let (days, times) = text.strip_prefix('p')?.split_once('t').unwrap_or((&text[1..], ""));
-    let (mut seconds, mut has_any) = (0.0, false);
-    for (mut part, units) in
-        [(days, &[('d', 86_400.0)][..]), (times, &[('h', 3600.0), ('m', 60.0), ('s', 1.0)])]
-    {
-        for (unit, length) in units {
-            if let Some((number, rest)) = part.split_once(*unit) {
-                seconds += number.parse::<f64>().ok()? * length;
-                (part, has_any) = (rest, true);
-            }
-        }
-        if !part.is_empty() {
-            return None;
-        }
-    }
-    has_any.then(|| Duration::try_from_secs_f64(seconds).ok()).flatten()
 }
 
 #[cfg(test)]

@@ -396,6 +396,9 @@ async fn wait_until_done(
     stored: &Stored,
     work: &[&str],
 ) -> Result<Description, AdminError> {
+    if client.is_dry_run {
+        return describe(client, name).await;
+    }
     // The work has its own job, which can finish while a task has stopped at a record.
     let is_blocked = |task: &TaskDescription| {
         work.contains(&task.name.as_str()) && matches!(task.state, State::Stopped | State::Waiting)
@@ -451,6 +454,9 @@ async fn poll(
 pub async fn delete(client: &Client, name: &str) -> Result<(Description, Vec<String>), AdminError> {
     let before = describe(client, name).await?;
     store(client, name, before.version, &[TOPIC, TO].map(|name| (name.to_owned(), None)).into()).await?;
+    if client.is_dry_run {
+        return Ok((before, Vec::new()));
+    }
     poll(client, WaitLimit { timeout: Some(client.timeout) }, name, |found| found.is_none()).await?;
     fence_tasks(client, &before).await;
     let mut notes = Vec::new();

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
+use crate::permissions::{self, Operation};
 use crate::wait_limit::{Deadline, WaitLimit};
 use crate::{AdminError, ErrorKind};
 
@@ -84,6 +85,9 @@ pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Re
     let options = Options { source: options.source.as_ref().map(Client::reconnecting), ..options };
     let clock = client.host.clock();
     let mut cutover = Cutover::new(client, &options, wait_limit.deadline(clock.now())).await?;
+    if client.is_dry_run {
+        return cutover.preview().await;
+    }
     let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };
     let begun = match checked {
         Ok(begun) => begun,
@@ -142,6 +146,20 @@ impl<'a> Cutover<'a> {
         let partitions = known.partitions(&options.name, &options.topics)?;
         let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
         Ok(Cutover { client, options, deadline, source, partitions, topics, producers: None, notes })
+    }
+
+    /// The result of a dry run, which waits for nothing.
+    async fn preview(mut self) -> Result<Outcome, AdminError> {
+        for topic in &self.topics {
+            permissions::check_topic(self.client, topic, Operation::AlterConfigs).await?;
+        }
+        let ends = offsets(self.client, &self.partitions).await?;
+        if let Some((source, _)) = &self.source {
+            let there = offsets(source, &self.partitions).await?;
+            let left = there.iter().map(|(key, end)| (end - ends[key]).max(0)).fold(0, i64::saturating_add);
+            self.notes.push(format!("the source has {left} record(s) that are not copied yet"));
+        }
+        Ok(Outcome { waited_ms: 0, topics: self.topics, ends, notes: self.notes })
     }
 
     /// Whether an earlier run has passed all checks and failed afterwards.

@@ -161,7 +161,9 @@ pub async fn abort(
         let error = error.context(|why| format!("the transaction was not aborted: {why}"));
         return Err(error.about(format!("{topic}-{index}")));
     }
-    open::write_marker(client, &finding.partition, &finding.producer, false).await?;
+    if !client.is_dry_run {
+        open::write_marker(client, &finding.partition, &finding.producer, false).await?;
+    }
     Ok(finding.producer.producer_id)
 }
 

@@ -1,6 +1,7 @@
 //! `weir produce --encode` and `weir consume --decode`.
 
 use serde_json::{Value, json};
+use tests::command::weir_with_input;
 use tests::process::free_port;
 
 use super::{ORDER, Registry, STATE, USER};
@@ -43,6 +44,11 @@ fn all_formats_round_trip_with_the_id_in_front_and_the_guid_in_a_header() {
         assert_eq!((&decoded[0]["value_schema_id"], &decoded[0]["headers"]), (&id, &json!([])));
         assert_eq!(decoded[1]["value_schema_id"], weir.json(&format!("schema show {topic}-value"))["guid"]);
         assert_eq!(decoded[1]["headers"][0][0], "__value_schema_id");
+        let printed = weir.out(&format!("consume {topic} {ALL} --decode -o json"));
+        weir.run(&format!("produce {topic}2 --input json"), &printed).out();
+        let mut copies = records(&weir, &format!("{topic}2"));
+        copies.iter_mut().for_each(|copy| copy["topic"] = topic.into());
+        assert_eq!(copies, records(&weir, topic));
     }
 
     weir.register("day", "avro", r#"{"type":"int","logicalType":"date"}"#);
@@ -76,4 +82,20 @@ fn a_record_that_does_not_fit_stops_the_command_exactly_there() {
     let unreachable = format!("--registry http://127.0.0.1:{}", free_port());
     weir.fails(&format!("consume u {ALL} --decode --allow-undecodable {unreachable}"), "", "cannot reach");
     assert_eq!(weir.out(&format!("consume u --from 1 --max 1 {unreachable}")), "plain\n");
+}
+
+#[test]
+fn commands_use_the_registry_of_their_cluster() {
+    let weir = Registry::start(&[]);
+    weir.register("u-value", "avro", USER);
+    weir.register("u-value", "avro", &super::user_with(super::AGE));
+    let run = |line: &str, input: &str| weir_with_input(&weir.node.bootstrap(), line, input).out();
+    run("produce u --value-schema u-value@1 -k | -Z", "a|{\"name\":\"Ann\"}\nb|\n");
+    assert_eq!(
+        run(&format!("consume u {ALL} --decode --format %k:%V:%v;"), ""),
+        r#"a:14:{"name":"Ann"};b:-1:;"#
+    );
+    assert_eq!(run("schema describe u-value@1", ""), weir.out("schema show u-value --version 1"));
+    run("schema delete u-value@2", "");
+    assert_eq!(weir.json("schema describe u-value")["version"], 1);
 }

@@ -86,6 +86,7 @@ fn a_backup_whose_records_the_log_has_lost_is_set_aside() {
     wait_for_point(&other, &moment());
     other.weir(&format!("cluster restore --time {time}"));
     assert_eq!(other.table("state"), table);
+    site.weir("topic set-aside state --discard --dry-run");
     site.weir("topic restore state --set-aside --as lost");
     assert_eq!(site.table("lost"), newest);
     site.weir(&format!("config set broker default {NO_GRACE}"));

@@ -58,6 +58,7 @@ pub(super) fn show(rules: &Authorizer, before: Vec<Acl>, after: BTreeSet<Acl>) -
     if output.is_empty() {
         output.note("no principal would lose or gain a permission");
     }
+    output.note_dry_run();
     Ok(output)
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn run(client: &Client, command: Option<FeaturesCommand>) -> Re
     let broker = *brokers.first().ok_or("no broker is alive")?;
     let versions = versions_of(client, broker).await?;
     match command {
-        None => Ok(show(&versions)),
+        None | Some(FeaturesCommand::List) => Ok(show(&versions)),
         Some(FeaturesCommand::Set { levels, dry_run }) => set(client, &versions, &levels, dry_run).await,
     }
 }

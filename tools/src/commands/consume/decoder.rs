@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use admin::registry::RegistryError;
 use host::Host;
+use protocol::Str;
 use protocol::batch::Record;
 use schemas::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
 use schemas::{JsonWriter, Origin, Schema, Style};
+use wire::client::NamedPartition;
 
 use crate::cli::ConsumeArgs;
 use crate::commands::schema::connection::{Registry, Settings};
@@ -27,21 +29,27 @@ pub(super) struct Decoder {
 struct Part {
     name: &'static str,
     header: &'static str,
-    subject: String,
-    /// An error means that the registry has no usable schema with this id.
-    schemas: BTreeMap<SchemaId, Result<Schema, String>>,
+    /// The topic selects the context. An error means that the registry has no usable schema with this id.
+    schemas: BTreeMap<(Str, SchemaId), Result<Schema, String>>,
 }
 
-/// The schema id and the JSON of the parts that were decoded.
+pub(super) struct DecodedPart {
+    pub(super) id: SchemaId,
+    /// The Protobuf message, unless it is the first of its schema.
+    pub(super) message: Option<String>,
+    pub(super) json: String,
+}
+
+/// The parts that were decoded.
 #[derive(Default)]
 pub(super) struct Decoded {
-    pub(super) key: Option<(SchemaId, String)>,
-    pub(super) value: Option<(SchemaId, String)>,
+    pub(super) key: Option<DecodedPart>,
+    pub(super) value: Option<DecodedPart>,
 }
 
 impl Decoder {
     /// None if no option asks for decoding.
-    pub(super) fn new(
+    pub(super) async fn new(
         host: &Host,
         settings: &Settings,
         args: &ConsumeArgs,
@@ -50,19 +58,15 @@ impl Decoder {
         if !options.decode && !options.decode_keys {
             return Ok(None);
         }
-        if options.decode_keys && args.target.format != Format::Json {
+        if options.decode_keys && args.target.format != Format::Json && args.template.is_none() {
             return Err(
-                "--decode-keys needs `--output json`, because the default output has no keys".to_owned()
+                "--decode-keys needs `--output json` or --format, because the default output has no keys"
+                    .to_owned(),
             );
         }
-        let part = |name, header| Part {
-            name,
-            header,
-            subject: format!("{}-{name}", args.topic),
-            schemas: BTreeMap::new(),
-        };
+        let part = |name, header| Part { name, header, schemas: BTreeMap::new() };
         Ok(Some(Decoder {
-            registry: settings.connect(host)?,
+            registry: settings.connect(host).await?,
             key: options.decode_keys.then(|| part("key", KEY_HEADER)),
             value: options.decode.then(|| part("value", VALUE_HEADER)),
             style: if options.exact { Style::Exact } else { Style::Readable },
@@ -70,7 +74,11 @@ impl Decoder {
         }))
     }
 
-    pub(super) async fn decode(&mut self, partition: i32, record: &Record) -> Result<Decoded, String> {
+    pub(super) async fn decode(
+        &mut self,
+        (topic, partition): &NamedPartition,
+        record: &Record,
+    ) -> Result<Decoded, String> {
         let mut decoded = Decoded::default();
         let parts = [
             (&mut self.key, &record.key, &mut decoded.key),
@@ -80,7 +88,7 @@ impl Decoder {
             let (Some(part), Some(data)) = (part, data) else { continue };
             let header = record.headers.iter().rfind(|header| header.key == part.header.as_bytes());
             let header = header.and_then(|header| header.value.as_deref());
-            let reason = match part.decode(&self.registry, data, header, self.style).await {
+            let reason = match part.decode(&self.registry, topic, data, header, self.style).await {
                 Ok(Ok(json)) => {
                     *result = Some(json);
                     continue;
@@ -93,7 +101,7 @@ impl Decoder {
             };
             let offset = record.offset.0;
             return Err(format!(
-                "cannot decode the {} at offset {offset} of partition {partition}: {reason}",
+                "cannot decode the {} at offset {offset} of partition {partition} of {topic}: {reason}",
                 part.name
             ));
         }
@@ -106,17 +114,20 @@ impl Part {
     async fn decode(
         &mut self,
         registry: &Registry,
+        topic: &Str,
         data: &[u8],
         header: Option<&[u8]>,
         style: Style,
-    ) -> Result<Result<(SchemaId, String), String>, RegistryError> {
+    ) -> Result<Result<DecodedPart, String>, RegistryError> {
         let framed = match Framed::split(data, header) {
             Ok(framed) => framed,
             Err(error) => return Ok(Err(error.to_string())),
         };
         let id = framed.id;
-        if !self.schemas.contains_key(&id) {
-            let schema = match Box::pin(registry.client.load(id, Some(&self.subject))).await {
+        let key = (topic.clone(), id);
+        if !self.schemas.contains_key(&key) {
+            let subject = format!("{topic}-{}", self.name);
+            let schema = match Box::pin(registry.client.load(id, Some(&subject))).await {
                 Ok(resolved) => {
                     resolved.parse(Origin::Stored).map_err(|error| format!("schema {id}: {error}"))
                 }
@@ -130,14 +141,17 @@ impl Part {
             if self.schemas.len() >= CACHED_SCHEMAS_MAX {
                 self.schemas.clear();
             }
-            self.schemas.insert(id, schema);
+            self.schemas.insert(key.clone(), schema);
         }
-        Ok(self.schemas[&id].as_ref().map_err(String::clone).and_then(|schema| {
+        Ok(self.schemas[&key].as_ref().map_err(String::clone).and_then(|schema| {
             let mut json = JsonWriter::for_input(data);
-            let decoded = schema.decode(&framed.payload(schema.format()), style, &mut json);
-            decoded
-                .map(|()| (id, json.finish()))
-                .map_err(|error| format!("it does not match schema {id}: {error}"))
+            let payload = framed.payload(schema.format());
+            let decoded = schema.decode(&payload, style, &mut json);
+            decoded.map_err(|error| format!("it does not match schema {id}: {error}"))?;
+            let is_other_message =
+                schema.format() == schemas::Format::Protobuf && payload.first() != Some(&0);
+            let message = is_other_message.then(|| schema.record_name(&payload)).flatten().map(str::to_owned);
+            Ok(DecodedPart { id, message, json: json.finish() })
         }))
     }
 }

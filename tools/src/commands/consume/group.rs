@@ -10,13 +10,15 @@ use ::client::consumer::{Consumer, Event, PartitionRecords};
 use admin::client::{Client, to_message};
 use admin::groups::offsets;
 use admin::offsets::{EARLIEST, LATEST, Offsets, at};
+use admin::position::Position;
 use host::Instant;
-use protocol::{Str, Uuid};
 use wire::client::NamedPartition;
 
 use super::decoder::Decoder;
 use super::printer::Printer;
-use super::{connections, explain, follow_end, offsets_at, options, pause_at_end, recreated};
+use super::{
+    GROUP_IS_AT_END, TopicIds, check_id, connections, explain, follow_end, offsets_at, options, pause_at_end,
+};
 use crate::cli::ConsumeArgs;
 
 /// How long the command waits for records before it checks for a signal or the end.
@@ -28,7 +30,7 @@ struct GroupPrinter<'a> {
     client: &'a Client,
     args: &'a ConsumeArgs,
     group: &'a str,
-    topic_id: Uuid,
+    topics: &'a TopicIds,
     consumer: Consumer,
     printer: Printer<'a>,
     /// With `--exit-at-end`, the end offsets of the partitions that have records.
@@ -43,24 +45,24 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     decoder: Option<Decoder>,
     group: &str,
-    topic_id: Uuid,
+    topics: &TopicIds,
     partitions: &[NamedPartition],
 ) -> Result<(), String> {
     let mut ends = None;
     if args.exit_at_end {
-        let mut found = offsets_at(client, args.read_committed, partitions, "latest").await?;
+        let mut found = offsets_at(client, args.read_committed, partitions, &Position::Latest).await?;
         let starts = at(client, partitions, EARLIEST).await?;
         found.retain(|partition, end| *end > starts[partition]);
         ends = Some(found);
     }
-    let topics = [Str::from(args.topic.as_str())];
+    let names: Vec<_> = topics.keys().cloned().collect();
     let mut command = GroupPrinter {
         client,
         args,
         group,
-        topic_id,
+        topics,
         printer: Printer::until_signal(&client.host, args, decoder),
-        consumer: Consumer::subscribe(connections(client), options(args), group, &topics),
+        consumer: Consumer::subscribe(connections(client), options(args), group, &names),
         ends,
         uncommitted: Offsets::new(),
         committed_at: client.host.clock().now(),
@@ -69,7 +71,9 @@ pub(super) async fn run(
     let consumed = command.consume().await;
     let committed = command.commit().await;
     command.consumer.close().await;
-    command.printer.check_output().and(consumed).and(committed)
+    command.printer.check_output().and(consumed).and(committed)?;
+    command.printer.note_if_empty(GROUP_IS_AT_END);
+    Ok(())
 }
 
 impl GroupPrinter<'_> {
@@ -127,11 +131,8 @@ impl GroupPrinter<'_> {
 
     /// Starts added partitions at their committed offsets or at `--from`, within the bounds of their logs.
     async fn start(&mut self, partitions: &[NamedPartition]) -> Result<(), String> {
-        if partitions
-            .iter()
-            .any(|partition| self.consumer.assigned_topic_id(partition) != Some(self.topic_id))
-        {
-            return Err(recreated(self.args));
+        for partition in partitions {
+            check_id(self.topics, &partition.0, self.consumer.assigned_topic_id(partition))?;
         }
         let mut new = partitions.to_vec();
         new.retain(|partition| self.consumer.position(partition).is_none());

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use ::client::ClientError;
 use ::client::consumer::PartitionRecords;
+use admin::position::Position;
 use admin::streams::aggregate;
 use host::{Clock, Host, Instant};
 use protocol::batch::Record;
 use schemas::framing::SchemaId;
+use wire::client::NamedPartition;
 
-use super::decoder::{Decoded, Decoder};
+use super::decoder::{Decoded, DecodedPart, Decoder};
 use crate::cli::ConsumeArgs;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -94,6 +96,19 @@ impl<'a> Printer<'a> {
         self.undecoded.as_ref().map_or(Ok(()), |(_, reason)| Err(reason.clone()))
     }
 
+    /// Explains an end without any record, unless the user has stopped the command.
+    pub(super) fn note_if_empty(&mut self, reason: &str) {
+        if self.left() > 0 && self.left == self.args.max.unwrap_or(u64::MAX) {
+            self.progress.say(&format!("no records: {reason}"));
+        }
+    }
+
+    pub(super) fn note_future_start(&mut self) {
+        if matches!(self.args.from, Position::Time(ms) if ms > self.clock.wall_ms()) {
+            self.progress.say("the time of --from is in the future; a time without a zone is in UTC");
+        }
+    }
+
     pub(super) fn decodes(&self) -> bool {
         self.decoder.is_some() || self.args.unpack_kpl
     }
@@ -106,7 +121,7 @@ impl<'a> Printer<'a> {
     /// Writes one chunk, and returns the number of its records. Takes no record that it does not try to write.
     pub(super) fn print_some(
         &mut self,
-        partition: i32,
+        partition: &NamedPartition,
         records: impl Iterator<Item = impl Borrow<Record>>,
     ) -> usize {
         self.chunk.clear();
@@ -126,7 +141,7 @@ impl<'a> Printer<'a> {
     /// An aggregate counts as one record, because a group cannot commit a part of an offset.
     pub(super) async fn print_decoded(
         &mut self,
-        partition: i32,
+        partition: &NamedPartition,
         next: &mut (dyn FnMut() -> Option<Record> + Send),
     ) -> usize {
         self.chunk.clear();
@@ -143,7 +158,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Adds the record, or with `--unpack-kpl` the records inside it.
-    async fn add_unpacked(&mut self, partition: i32, mut record: Record) -> Result<(), String> {
+    async fn add_unpacked(&mut self, partition: &NamedPartition, mut record: Record) -> Result<(), String> {
         let packed = record.value.as_ref().filter(|_| self.args.unpack_kpl);
         let Some(records) = packed.and_then(aggregate::unpack) else {
             return self.add_decoded(partition, &record).await;
@@ -165,7 +180,7 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    async fn add_decoded(&mut self, partition: i32, record: &Record) -> Result<(), String> {
+    async fn add_decoded(&mut self, partition: &NamedPartition, record: &Record) -> Result<(), String> {
         let decoded = match &mut self.decoder {
             Some(decoder) => decoder.decode(partition, record).await?,
             None => Decoded::default(),
@@ -175,13 +190,18 @@ impl<'a> Printer<'a> {
     }
 
     #[inline]
-    fn add(&mut self, partition: i32, record: &Record, decoded: &Decoded) {
+    fn add(&mut self, (topic, partition): &NamedPartition, record: &Record, decoded: &Decoded) {
+        if let Some(template) = &self.args.template {
+            template
+                .write(&mut self.chunk, topic, *partition, record, decoded)
+                .expect("a Vec accepts all bytes");
+            return;
+        }
         if self.args.target.format == Format::Table {
-            let json = decoded.value.as_ref().map(|(_, json)| json.as_bytes());
+            let json = decoded.value.as_ref().map(|it| it.json.as_bytes());
             self.chunk.extend_from_slice(json.or(record.value.as_deref()).unwrap_or_default());
         } else {
-            write_json(&mut self.chunk, &self.args.topic, partition, record, decoded)
-                .expect("a Vec accepts all bytes");
+            write_json(&mut self.chunk, topic, *partition, record, decoded).expect("a Vec accepts all bytes");
         }
         self.chunk.push(b'\n');
     }
@@ -200,7 +220,7 @@ impl<'a> Printer<'a> {
     /// Returns whether another chunk may follow. The records before a damaged one are printed.
     pub(super) async fn print_chunk(&mut self, records: &mut PartitionRecords) -> Result<bool, ClientError> {
         let mut failure = None;
-        let partition = records.partition.1;
+        let partition = &records.partition.clone();
         let mut next = || records.next()?.map_err(|e| failure = Some(e)).ok();
         let count = match self.decodes() {
             true => self.print_decoded(partition, &mut next).await,
@@ -258,12 +278,17 @@ fn write_part(
     out: &mut Vec<u8>,
     name: &str,
     bytes: Option<&[u8]>,
-    decoded: Option<&(SchemaId, String)>,
+    decoded: Option<&DecodedPart>,
 ) -> std::io::Result<()> {
-    match decoded {
-        None => write_text(out, bytes),
-        Some((SchemaId::Number(id), json)) => write!(out, "{json},\"{name}_schema_id\":{id}"),
-        Some((SchemaId::Guid(guid), json)) => write!(out, "{json},\"{name}_schema_id\":\"{guid}\""),
+    let Some(DecodedPart { id, message, json }) = decoded else { return write_text(out, bytes) };
+    out.extend_from_slice(json.as_bytes());
+    if let Some(message) = message {
+        write!(out, ",\"{name}_message\":")?;
+        serde_json::to_writer(&mut *out, message)?;
+    }
+    match id {
+        SchemaId::Number(id) => write!(out, ",\"{name}_schema_id\":{id}"),
+        SchemaId::Guid(guid) => write!(out, ",\"{name}_schema_id\":\"{guid}\""),
     }
 }
 

@@ -7,12 +7,13 @@ use admin::client::{Client, to_message};
 use admin::groups::describe::describe;
 use admin::groups::share_offsets::{self, ShareOffset};
 use admin::offsets::{self, LATEST, Offsets};
-use protocol::{Str, Uuid};
+use admin::position::Position;
+use protocol::Str;
 use wire::client::NamedPartition;
 
 use super::decoder::Decoder;
 use super::printer::Printer;
-use super::{connections, offsets_at, recreated};
+use super::{GROUP_IS_AT_END, TopicIds, check_id, connections, offsets_at};
 use crate::cli::ConsumeArgs;
 
 /// The default of `max.poll.records` in Kafka's consumer.
@@ -20,9 +21,8 @@ const RECORDS_PER_FETCH: u64 = 500;
 
 struct SharePrinter<'a> {
     client: &'a Client,
-    args: &'a ConsumeArgs,
     group: Str,
-    topic_id: Uuid,
+    topics: &'a TopicIds,
     consumer: ShareConsumer,
     printer: Printer<'a>,
 }
@@ -32,27 +32,30 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     decoder: Option<Decoder>,
     group: &str,
-    topic_id: Uuid,
+    topics: &TopicIds,
     partitions: &[NamedPartition],
 ) -> Result<(), String> {
     let group = Str::from(group);
     // With `latest`, the group's `share.auto.offset.reset` applies, which has the same default.
-    if args.from != "latest" {
+    if args.from != Position::Latest {
         set_missing_starts(client, &args.from, &group, partitions).await?;
     }
     let ends = if args.exit_at_end { Some(offsets::at(client, partitions, LATEST).await?) } else { None };
     let printer = Printer::until_signal(&client.host, args, decoder);
-    let consumer = ShareConsumer::subscribe(connections(client), &group, &[Str::from(args.topic.as_str())]);
-    let mut command = SharePrinter { client, args, group, topic_id, consumer, printer };
+    let consumer =
+        ShareConsumer::subscribe(connections(client), &group, &Vec::from_iter(topics.keys().cloned()));
+    let mut command = SharePrinter { client, group, topics, consumer, printer };
     let consumed = command.consume(ends.as_ref()).await;
     command.consumer.close().await;
-    command.printer.check_output().and(consumed)
+    command.printer.check_output().and(consumed)?;
+    command.printer.note_if_empty(GROUP_IS_AT_END);
+    Ok(())
 }
 
 /// Applies `--from` to the partitions without a start offset. Brokers allow that only for a group without members.
 pub(crate) async fn set_missing_starts(
     client: &Client,
-    from: &str,
+    from: &Position,
     group: &Str,
     partitions: &[NamedPartition],
 ) -> Result<(), String> {
@@ -75,8 +78,8 @@ impl SharePrinter<'_> {
         while self.printer.left() > 0 {
             let wanted = self.printer.left().min(RECORDS_PER_FETCH) as usize;
             let polled = self.consumer.poll(wanted).await.map_err(to_message)?;
-            if self.consumer.assignment().values().any(|topic_id| *topic_id != self.topic_id) {
-                return Err(recreated(self.args));
+            for ((name, _), id) in self.consumer.assignment().iter() {
+                check_id(self.topics, name, Some(*id))?;
             }
             let is_idle = match polled {
                 SharePoll::NotReady => continue,
@@ -103,9 +106,9 @@ impl SharePrinter<'_> {
                 let written = if self.printer.decodes() {
                     let mut unread = rest.iter();
                     let mut next = || unread.next().map(|acquired| acquired.record.clone());
-                    self.printer.print_decoded(partition.1, &mut next).await
+                    self.printer.print_decoded(partition, &mut next).await
                 } else {
-                    self.printer.print_some(partition.1, rest.iter().map(|acquired| &acquired.record))
+                    self.printer.print_some(partition, rest.iter().map(|acquired| &acquired.record))
                 };
                 for acquired in &rest[..written] {
                     self.consumer.acknowledge(partition, acquired.record.offset.0, Acknowledgement::Accept);

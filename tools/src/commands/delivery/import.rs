@@ -1,12 +1,12 @@
 //! `weir delivery import`, which contacts no broker.
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use delivery::import::{self, FILE_BYTES_MAX, Imported, Request, Severity};
 use serde_json::json;
 
 use crate::output::Output;
+use crate::user_files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -22,20 +22,10 @@ pub struct Args {
 
 pub(crate) fn run(args: &Args) -> Result<Output, String> {
     let path = args.file.display();
-    let bytes = read(&args.file).map_err(|why| format!("cannot read {path}: {why}"))?;
+    let bytes =
+        user_files::read(&args.file, FILE_BYTES_MAX).map_err(|why| format!("cannot read {path}: {why}"))?;
     let request = Request { name: args.name.as_deref(), topic: args.topic.as_deref() };
     Ok(output(&import::translate(&bytes, request).map_err(|why| format!("{path}: {why}"))?))
-}
-
-#[allow(clippy::disallowed_methods, clippy::disallowed_types)] // Reads the user's file or standard input.
-fn read(path: &Path) -> std::io::Result<Vec<u8>> {
-    let source: Box<dyn Read> = match path.to_str() {
-        Some("-") => Box::new(std::io::stdin()),
-        _ => Box::new(std::fs::File::open(path)?),
-    };
-    let mut bytes = Vec::new();
-    source.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 fn output(imported: &Imported) -> Output {

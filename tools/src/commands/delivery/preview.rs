@@ -4,8 +4,7 @@ use admin::deliveries::operations::{Change, FROM};
 use admin::deliveries::{Outcome, Preview, TableForecast, Trial};
 use serde_json::{Value, json};
 
-use super::show::tables;
-use crate::output::Output;
+use crate::output::{Output, tables};
 
 const COLUMNS: [&str; 5] = ["partition", "offset", "result", "topic", "content"];
 

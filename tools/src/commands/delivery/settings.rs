@@ -3,24 +3,31 @@
 //! No error repeats a value or a malformed argument, because it may be a secret.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::Path;
 
 use admin::deliveries::Changes;
 use admin::deliveries::operations::{DEAD_LETTER_TOPIC, FROM, TASKS};
-use admin::pasted;
+use admin::{pasted, position, units};
 use encoding_rs::{Encoding, UTF_8};
 use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC, TOPIC_PATTERN};
 use node::settings;
+use protocol::{properties, text_file};
 use web::UrlParts;
 
 use crate::cli::DeliveryDefinitionArgs;
+use crate::user_files;
 
 const SECRET_BYTES_MAX: usize = 32 << 10;
+/// The settings that are durations, although their names have no unit.
+const DURATIONS: [&str; 6] =
+    ["interval", "window", "call.timeout", "record.age.max", "reject.retry.time", "retry.after.max"];
+/// These start with `@` in jq, and are no files.
+const JQ_FORMATS: [&str; 11] =
+    ["text", "json", "html", "uri", "csv", "tsv", "sh", "base64", "base64d", "base32", "base32d"];
 const SECRET_FORMS: &str = "NAME=@FILE or NAME=env:VARIABLE";
 
 /// An empty value deletes its setting.
-pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Changes, String> {
+pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String], now_ms: i64) -> Result<Changes, String> {
     let options = [
         (TOPIC, args.topic.clone()),
         (TOPIC_PATTERN, args.topic_pattern.clone()),
@@ -33,7 +40,7 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Ch
         ("format", args.data_format.clone()),
         ("interval", args.interval.clone()),
         (FROM, args.from.clone()),
-        ("jq", args.jq.clone()),
+        ("jq", args.jq.as_deref().map(jq_expression).transpose()?),
         ("transform", args.transform.clone()),
         (TASKS, args.tasks.map(|count| count.to_string())),
         ("batch.bytes", args.batch_bytes.map(|bytes| bytes.to_string())),
@@ -61,7 +68,39 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Ch
     if let Some(name) = STATE.into_iter().find(|name| *name != OWNER && values.contains_key(*name)) {
         return Err(format!("{name} is not a setting; the cluster maintains it"));
     }
+    for (name, value) in values.iter_mut().filter(|(_, value)| !value.is_empty()) {
+        *value = stored_form(name, value, now_ms)?;
+    }
     Ok(values.into_iter().map(|(name, value)| (name, Some(value).filter(|it| !it.is_empty()))).collect())
+}
+
+/// Spells a position, a duration or a size as the brokers of every release read it. They report an invalid duration.
+fn stored_form(name: &str, value: &str, now_ms: i64) -> Result<String, admin::AdminError> {
+    // Except in `interval`, brokers also read seconds without a unit, and milliseconds.
+    let is_stored_form = name != "interval" && value.trim_end_matches("ms").parse::<i64>().is_ok();
+    match name {
+        FROM => position::stored(value, now_ms),
+        _ if DURATIONS.contains(&name) && !is_stored_form => {
+            Ok(units::stored_duration(value).unwrap_or_else(|_| value.to_owned()))
+        }
+        _ => units::setting(name, value),
+    }
+}
+
+/// An empty expression would deliver the fields that the user wants to remove.
+fn jq_expression(text: &str) -> Result<String, String> {
+    let is_format =
+        |rest: &&str| rest.split([' ', '"', '|']).next().is_some_and(|word| JQ_FORMATS.contains(&word));
+    let path = text.strip_prefix('@').filter(|rest| !is_format(rest));
+    let expression =
+        path.map_or_else(|| Ok(text.to_owned()), |path| user_files::read_text(Path::new(path)))?;
+    if expression.lines().map(text_file::trim).all(|line| line.is_empty() || line.starts_with('#')) {
+        let source = path.unwrap_or("--jq");
+        return Err(format!(
+            "the jq expression of {source} is empty; `weir delivery alter --unset jq` removes one"
+        ));
+    }
+    Ok(expression)
 }
 
 /// Accepts `postgres://USER@HOST/DATABASE`, as PostgreSQL's own tools do. The cluster rejects a URL that keeps an `@`,
@@ -92,15 +131,17 @@ fn read_file(path: &Path) -> Result<BTreeMap<String, String>, String> {
         let advice = r"write a line break in a value as \n, and a backslash as \\";
         format!("{}, line {line}: expected NAME=VALUE; {advice}", path.display())
     };
-    let properties = settings::read_file(path).map_err(|error| match error {
-        settings::Error::BadLine { source, .. } => malformed(source.line),
-        error => error.to_string(),
-    })?;
-    for property in properties {
-        if !is_name(&property.name) {
+    let text = user_files::read_text(path)?;
+    for property in properties::read(text.as_bytes()).map_err(|error| malformed(error.line))? {
+        let name = text_file::trim(&property.name);
+        if !is_name(name) {
             return Err(malformed(property.line));
         }
-        values.insert(property.name, property.value);
+        values.insert(name.to_owned(), text_file::trim(&property.value).to_owned());
+    }
+    if let Some(line) = properties::line_with_lost_backslash(&text) {
+        let advice = r"write each backslash of the value as \\, or give a jq expression with --jq @FILE";
+        return Err(format!("{}, line {line}: a backslash would be lost; {advice}", user_files::name(path)));
     }
     settings::resolve(&mut values).map_err(|why| format!("{}: {why}", path.display()))?;
     values.retain(|name, _| !name.starts_with("config.providers"));
@@ -143,14 +184,8 @@ fn secret_setting(text: &str) -> Result<(String, String), String> {
 }
 
 /// Accepts UTF-8, and UTF-16 with a byte-order mark.
-#[allow(clippy::disallowed_methods, clippy::disallowed_types)] // Reads the user's file or standard input.
 pub(crate) fn read_text(path: &str) -> Result<String, String> {
-    let source: Box<dyn Read> = match path {
-        "-" => Box::new(std::io::stdin()),
-        path => Box::new(std::fs::File::open(path).map_err(|error| error.to_string())?),
-    };
-    let mut bytes = Vec::new();
-    source.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    let bytes = user_files::read(Path::new(path), SECRET_BYTES_MAX).map_err(|error| error.to_string())?;
     if bytes.len() > SECRET_BYTES_MAX {
         return Err(format!("it has more than {SECRET_BYTES_MAX} bytes"));
     }

@@ -1,10 +1,12 @@
-//! The output of `weir delivery list` and `describe`.
+//! The output of `weir delivery list`, `describe` and `export`.
 
 use admin::deliveries::Description;
-use metadata::deliveries::{TO, group_of};
+use metadata::deliveries::{DEFAULTS, TO, group_of};
+use protocol::calendar::in_utc;
+use protocol::properties::legible_line;
 use serde_json::{Value, json};
 
-use crate::output::{Format, Output};
+use crate::output::{Output, tables};
 
 const TASK_COLUMNS: [&str; 4] = ["task", "worker", "state", "error"];
 
@@ -67,6 +69,8 @@ fn facts(delivery: &Description) -> Vec<(&'static str, Value)> {
         ("behind_seconds", behind_seconds(delivery)),
         ("records_per_second", rate(delivery)),
         ("records", delivery.counts.records.into()),
+        ("last_write", delivery.last_write.as_ref().map(|it| in_utc(it.time_ms)).into()),
+        ("last_write_place", delivery.last_write.as_ref().and_then(|it| it.place.as_deref()).into()),
         ("dead_letters", delivery.counts.dead_letters.into()),
         ("waiting_dead_letters", delivery.waiting_dead_letters.into()),
         ("lost_offsets", delivery.counts.lost_offsets.into()),
@@ -126,13 +130,25 @@ fn part<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [
     output
 }
 
-/// Omits those of the `others` that have no rows.
-pub(super) fn tables(first: &Output, others: &[Output]) -> String {
-    let table = |output: &Output| {
-        let mut text = Vec::new();
-        output.write(Format::Table, &mut text).expect("a vector accepts all bytes");
-        String::from_utf8_lossy(&text).into_owned()
-    };
-    let shown = [first].into_iter().chain(others.iter().filter(|it| !it.is_empty()));
-    shown.map(table).collect::<Vec<_>>().join("\n")
+/// Secrets cannot be read, so the file refers to variables. Without them, `apply` fails instead of deleting secrets.
+pub(super) fn file(delivery: &Description) -> Output {
+    let mut output = Output::new(&["setting", "value"]);
+    let mut settings: Vec<_> =
+        delivery.definition().into_iter().map(|(name, value)| (name, value.to_owned())).collect();
+    settings.push((DEFAULTS, delivery.defaults().to_owned()));
+    for name in &delivery.secrets {
+        let variable = name.to_ascii_uppercase().replace(['.', '-'], "_");
+        settings.push((name, format!("${{env:{variable}}}")));
+        output.note(format!("{name} cannot be read; before you apply the file, set the variable {variable}"));
+    }
+    if !delivery.secrets.is_empty() {
+        let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        settings.extend([
+            ("config.providers", "env".to_owned()),
+            ("config.providers.env.class", class.to_owned()),
+        ]);
+    }
+    let text = settings.iter().map(|(name, value)| legible_line(name, value)).collect();
+    settings.into_iter().for_each(|(name, value)| output.row(vec![name.into(), value.into()]));
+    output.with_text(text)
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use admin::client::{Client, check_code, to_message, topic_and_partitions};
 use admin::groups::describe::describe;
 use admin::groups::{GroupType, share_offsets};
+use admin::ownership::{self, check_group_change};
+use admin::permissions::{self, Operation};
 use protocol::Str;
 use protocol::messages::OffsetDeleteRequest;
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -15,11 +17,27 @@ use crate::output::Output;
 const COLUMNS: &[&str] = &["group", "topic", "partition", "deleted"];
 
 pub(super) async fn run(client: &Client, name: &str, topics: &[String]) -> Result<Output, String> {
+    if client.is_dry_run {
+        check(client, name, topics).await?;
+    }
     // Describing requires permissions on all topics of the group, which deleting does not.
     match describe(client, name).await {
         Ok(Some(group)) if group.kind == GroupType::Share => of_share_group(client, name, topics).await,
         _ => committed(client, name, topics).await,
     }
+}
+
+async fn check(client: &Client, name: &str, topics: &[String]) -> Result<(), String> {
+    let group = super::check_deletion(client, &ownership::read(client, &[]).await?, name).await?;
+    for text in topics {
+        let (topic, _) = topic_and_partitions(text)?;
+        permissions::check_topic(client, &topic, Operation::Read).await?;
+        let topic = Str::from(topic);
+        if group.kind == GroupType::Share || group.members.iter().any(|it| it.assigned.contains_key(&topic)) {
+            super::check_empty(&group)?;
+        }
+    }
+    Ok(())
 }
 
 async fn of_share_group(client: &Client, name: &str, topics: &[String]) -> Result<Output, String> {
@@ -30,7 +48,8 @@ async fn of_share_group(client: &Client, name: &str, topics: &[String]) -> Resul
     }
     let mut output = Output::new(COLUMNS);
     for topic in topics {
-        let deleted = share_offsets::delete(client, name, topic).await;
+        let deleted =
+            if client.is_dry_run { Ok(()) } else { share_offsets::delete(client, name, topic).await };
         output.row(vec![name.into(), topic.as_str().into(), Value::Null, deleted.is_ok().into()]);
         deleted.unwrap_or_else(|why| output.failure(why));
     }
@@ -46,6 +65,15 @@ async fn committed(client: &Client, name: &str, topics: &[String]) -> Result<Out
             None => client.topic(&topic).await?.partitions.iter().map(|p| p.partition_index).collect(),
         };
         wanted.entry(topic).or_default().extend(partitions);
+    }
+    let mut output = Output::new(COLUMNS);
+    if client.is_dry_run {
+        for (topic, index) in
+            wanted.iter().flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index)))
+        {
+            output.row(vec![name.into(), topic.as_str().into(), index.into(), true.into()]);
+        }
+        return Ok(output);
     }
     let topic = |(name, partitions): (String, Vec<i32>)| OffsetDeleteRequestTopic {
         name: Str::from(name),
@@ -63,8 +91,7 @@ async fn committed(client: &Client, name: &str, topics: &[String]) -> Result<Out
     };
     let response = client.cluster.call_coordinator(&group, &request, |response| response.error_code).await;
     let response = response.map_err(to_message)?;
-    check_code(&format!("group {name}"), response.error_code, None)?;
-    let mut output = Output::new(COLUMNS);
+    check_group_change(name, &format!("group {name}"), response.error_code)?;
     for topic in &response.topics {
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|p| p.partition_index);

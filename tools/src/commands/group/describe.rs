@@ -81,13 +81,16 @@ const OFFSET_COLUMNS: [&str; 9] = [
 ];
 
 /// Shows the offset, the lag and the consumer of each partition.
-async fn offsets(client: &Client, names: &[String], groups: &[Described]) -> Result<Output, String> {
+pub(super) async fn offsets(client: &Client, names: &[String], groups: &[Described]) -> Result<Output, String> {
     client.metadata(Some(&[])).await?; // Loads the coordinators' addresses.
     let (mut output, mut reported) = (Output::new(&OFFSET_COLUMNS), ReportedLags::default());
     for group in groups {
         let mut positions = positions::read(client, group, &mut output.remarks).await?;
         let lags = reported.of(client, group.coordinator, names, &group.name).await;
         positions::add_lag(client, &mut positions, lags, &mut output.remarks).await;
+        if positions.values().any(|position| position.lag != Some(0)) {
+            output.remarks.notes.extend(Box::pin(admin::functions::explain(client, group, &positions)).await);
+        }
         if let Some(hidden) = lags.iter().find(|lag| lag::is_hidden(lag)) {
             output
                 .note(format!("some partitions of group {} are not shown: {}", group.name, hidden.obstacle));

@@ -1,6 +1,6 @@
 //! `weir group lag`: shows the lag of groups as records and as age, and explains why a group is falling behind.
 //!
-//! Coordinators report this in Weir-specific fields of ListGroups, so the command works only with Weir brokers.
+//! Coordinators report this in Weir-specific fields of ListGroups, so other brokers support only a part of `--why`.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,9 @@ pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<
     let Listing { groups, missing } = Listing::read_named(client, &lag::request(names)).await?;
     let mut groups: Vec<ListedGroup> = groups.into_iter().map(|(_, group)| group).collect();
     if !groups.iter().all(lag::is_reported) {
+        if why {
+            return Box::pin(without_ages(client, names, &groups, missing)).await;
+        }
         return Err(
             "the brokers of this cluster do not report lag as age; `weir group describe` shows the lag in \
          records"
@@ -36,6 +39,24 @@ pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<
         // The groups of the other brokers are still shown.
         missing.into_iter().for_each(|why| output.failure(why));
     }
+    Ok(output)
+}
+
+/// Any Kafka has the lag in records, and the errors of functions.
+async fn without_ages(
+    client: &Client,
+    names: &[String],
+    listed: &[ListedGroup],
+    missing: Vec<admin::AdminError>,
+) -> Result<Output, String> {
+    let all: Vec<String> = listed.iter().map(|group| group.group_id.to_string()).collect();
+    let mut groups = Vec::new();
+    for name in if names.is_empty() { &all[..] } else { names } {
+        groups.push(admin::groups::describe::existing(client, name).await?);
+    }
+    let mut output = super::describe::offsets(client, names, &groups).await?;
+    output.note("the brokers of this cluster report the lag only in records, without ages and verdicts");
+    missing.into_iter().filter(|_| names.is_empty()).for_each(|why| output.failure(why));
     Ok(output)
 }
 

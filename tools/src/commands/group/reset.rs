@@ -4,7 +4,7 @@ use admin::client::Client;
 use admin::groups::GroupType;
 use admin::groups::describe::{Described, describe};
 use admin::groups::reset::{self, Move, Moves, Place};
-use admin::moment;
+use admin::{moment, ownership};
 
 use super::every_name;
 use crate::cli::ResetArgs;
@@ -18,9 +18,7 @@ fn place(args: &ResetArgs, now_ms: i64) -> Result<Place, String> {
         ResetArgs { to_offset: Some(offset), .. } => Place::Offset(*offset),
         ResetArgs { shift_by: Some(count), .. } => Place::Shift(*count),
         ResetArgs { to_datetime: Some(text), .. } => Place::Time(moment::time_ms(text)?),
-        ResetArgs { by_duration: Some(text), .. } => {
-            Place::Time(now_ms.saturating_sub(moment::duration_ms(text)?))
-        }
+        ResetArgs { by_duration: Some(ms), .. } => Place::Time(now_ms.saturating_sub(*ms)),
         _ => Place::Current,
     })
 }
@@ -32,8 +30,16 @@ pub(super) async fn run(client: &Client, args: ResetArgs) -> Result<Output, Stri
     let mut output = Output::new(&["group", "topic", "partition", "current_offset", "new_offset"]);
     let clock = client.host.clock();
     let mut progress = Progress::new(clock, "groups", Some(names.len() as u64));
+    let ownership = ownership::read(client, &[]).await?;
     for name in &names {
-        let moved = one_group(client, name, place, &args, &mut output).await;
+        let moved = match ownership.check_group(name) {
+            Ok(()) => one_group(client, name, place, &args, &mut output).await,
+            Err(why) if args.all_groups => {
+                output.note(format!("skipped: {why}"));
+                Ok(Moves::new())
+            }
+            Err(why) => Err(why.into()),
+        };
         progress.add(1);
         match moved {
             Ok(moved) => {
@@ -71,7 +77,14 @@ async fn one_group(
     if args.share && group.kind != kind {
         return Err(format!("group {name} is a {} group; omit --share", group.kind.name()));
     }
-    let (moves, omitted) = reset::plan(client, &group, &args.topics, place).await?;
+    let (mut moves, omitted) = reset::plan(client, &group, &args.topics, place).await?;
+    if let Some(position) = &args.to {
+        let partitions: Vec<_> = moves.keys().cloned().collect();
+        let offsets = Box::pin(position.offsets(client, &partitions)).await?;
+        for (partition, moved) in &mut moves {
+            moved.new = offsets[partition].min(moved.end).max(moved.begin);
+        }
+    }
     if !omitted.is_empty() {
         let names: Vec<&str> = omitted.iter().map(|name| name.as_str()).collect();
         output.note(format!(

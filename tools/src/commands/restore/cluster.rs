@@ -133,7 +133,7 @@ impl Content {
         args: &ClusterRestoreArgs,
         remarks: &mut Remarks,
     ) -> Result<Content, String> {
-        let query = point::query(args)?;
+        let query = point::query(args, destination.client.host.clock().wall_ms())?;
         let own_url = destination.settings.get(URL).ok_or_else(|| {
             format!(
                 "cannot read {URL} from a broker; this needs the permission DescribeConfigs on the cluster"

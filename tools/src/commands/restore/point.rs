@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin::configs::{self, EntityKind};
+use admin::position::{Position, TIMESTAMP_MS_MIN};
 use admin::{Remarks, moment, pasted};
 use bucket::Bucket;
 use protocol::calendar::in_utc;
@@ -16,11 +17,13 @@ use super::{Destination, report};
 use crate::cli::ClusterRestoreArgs;
 
 /// None without `--time`. `latest` is the largest time.
-pub(super) fn query(args: &ClusterRestoreArgs) -> Result<Option<PointQuery>, String> {
+pub(super) fn query(args: &ClusterRestoreArgs, now_ms: i64) -> Result<Option<PointQuery>, String> {
     let Some(text) = args.time.as_deref().map(pasted::name) else { return Ok(None) };
-    let time_ms = match text.eq_ignore_ascii_case("latest") {
-        true => i64::MAX,
-        false => moment::time_ms(text).map_err(|why| format!("--time: {}, or latest", why.full_message()))?,
+    let time_ms = match Position::without_date(text) {
+        Some(Position::Latest) => i64::MAX,
+        Some(Position::Ago(ms)) => now_ms.saturating_sub(ms),
+        Some(Position::Offset(ms @ TIMESTAMP_MS_MIN..)) => ms,
+        _ => moment::time_ms(text).map_err(|why| format!("--time: {}, or latest", why.full_message()))?,
     };
     let ignored_topics = args.ignored_topics.iter().map(|name| pasted::name(name).to_owned()).collect();
     Ok(Some(PointQuery { time_ms, includes_expired: args.expired, ignored_topics }))
@@ -99,8 +102,7 @@ pub(super) async fn check_latest(
     args: &ClusterRestoreArgs,
     remarks: &mut Remarks,
 ) -> Result<Value, String> {
-    let age_ms_max = args.max_age.as_deref().map(moment::duration_ms).transpose();
-    let age_ms_max = age_ms_max.map_err(|why| format!("--max-age: {}", why.full_message()))?;
+    let age_ms_max = args.max_age;
     let query = PointQuery { time_ms: i64::MAX, ..PointQuery::default() };
     let found = restore::find_point(&destination.bucket, &destination.layout, lineage, &query).await;
     let Found { point, obstacle, errors } = found.map_err(|error| error.to_string())?;

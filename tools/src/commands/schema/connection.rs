@@ -12,11 +12,11 @@ use admin::registry::{Credentials, HttpOptions, RegistryClient, RegistryError, R
 use host::Host;
 use wire::client::ClientSecurity;
 
+use super::discovery::{self, DEFAULT_URL, Found};
 use crate::cli::RegistryOption;
 use crate::client_config;
 use crate::output::printable;
 
-const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const PREFIX: &str = "schema.registry.";
 
 /// The settings of a registry. They are checked only if a command uses the registry.
@@ -24,6 +24,8 @@ pub struct Settings {
     url: Option<String>,
     values: BTreeMap<String, String>,
     kafka: Option<ClientSecurity>,
+    /// Its registry is the default.
+    cluster: Option<ClientConfig>,
     timeout: Duration,
     /// The option that names the file of `values`.
     file_option: &'static str,
@@ -39,20 +41,61 @@ pub(crate) struct Registry {
 impl Settings {
     pub fn new(option: &RegistryOption, kafka: &ClientConfig, values: BTreeMap<String, String>) -> Settings {
         let url = option.url.clone().filter(|url| !url.is_empty());
-        let (kafka, timeout) = (kafka.security.clone(), kafka.timeout);
-        Settings { url, values, kafka, timeout, file_option: "--command-config" }
+        Settings {
+            url,
+            values,
+            kafka: kafka.security.clone(),
+            cluster: Some(kafka.clone()),
+            timeout: kafka.timeout,
+            file_option: "--command-config",
+        }
     }
 
     /// The source of an import shares only the time-out.
     pub(super) fn of_source(&self, url: &str, file: Option<&Path>) -> Result<Settings, String> {
         let values = file.map(client_config::values).transpose()?.unwrap_or_default();
         let url = Some(url.to_owned());
-        Ok(Settings { url, values, kafka: None, timeout: self.timeout, file_option: "--source-config" })
+        Ok(Settings {
+            url,
+            values,
+            kafka: None,
+            cluster: None,
+            timeout: self.timeout,
+            file_option: "--source-config",
+        })
     }
 
-    pub(crate) fn connect(&self, host: &Host) -> Result<Registry, String> {
+    pub(crate) async fn connect(&self, host: &Host) -> Result<Registry, String> {
         let configured = self.url.as_deref().or(self.values.get("schema.registry.url").map(String::as_str));
-        let (mut servers, mut log_in_advice) = (Vec::new(), String::new());
+        match (configured, &self.cluster) {
+            (None, Some(cluster)) => Box::pin(self.connect_to_own(host, cluster)).await,
+            _ => self.connect_to(host, configured),
+        }
+    }
+
+    /// The ids of another cluster's registry would give the records another meaning.
+    async fn connect_to_own(&self, host: &Host, cluster: &ClientConfig) -> Result<Registry, String> {
+        let Found { url, cluster_id } = discovery::find(host, cluster).await?;
+        let registry = self.connect_to(host, url.as_deref())?;
+        let Some(cluster_id) = cluster_id else { return Ok(registry) };
+        let why = match (registry.client.cluster_id().await, url) {
+            (Ok(Some(id)), _) if id == cluster_id => return Ok(registry),
+            (Ok(None) | Err(_), None) if discovery::is_default_cluster(cluster) => return Ok(registry),
+            (Err(error), Some(_)) => registry.explain(&error),
+            (_, Some(url)) => {
+                format!("a broker reports {url}, but the registry there is not that of this cluster")
+            }
+            (_, None) => "no broker reports one (weir.registry.address)".to_owned(),
+        };
+        Err(printable(&format!(
+            "cannot use the schema registry of {}: {why}; name a registry with --registry or in a profile",
+            cluster.bootstrap.join(",")
+        )))
+    }
+
+    fn connect_to(&self, host: &Host, configured: Option<&str>) -> Result<Registry, String> {
+        let mut servers = Vec::new();
+        let mut log_in_advice = String::new();
         for url in urls(configured.unwrap_or(DEFAULT_URL)).map_err(|error| error.to_string())? {
             let (credentials, advice) = self.credentials(&url, host.clock().wall_ms())?;
             if log_in_advice.is_empty() || credentials.is_none() {
@@ -162,7 +205,14 @@ mod tests {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
         let values = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let kafka = ClientSecurity::of(&values).unwrap();
-        Settings { url: None, values, kafka, timeout: Duration::ZERO, file_option: "--command-config" }
+        Settings {
+            url: None,
+            values,
+            kafka,
+            cluster: None,
+            timeout: Duration::ZERO,
+            file_option: "--command-config",
+        }
     }
 
     fn sent(settings: &Settings, url: &str) -> Option<Credentials> {

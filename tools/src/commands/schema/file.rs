@@ -1,6 +1,5 @@
 //! Reads a schema file. The result does not depend on its encoding or its line endings.
 
-use std::io::Read;
 use std::path::Path;
 
 use admin::registry::{Definition, RegistryClient};
@@ -11,9 +10,10 @@ use schemas::limits::SCHEMA_BYTES_MAX;
 
 use super::Failure;
 use crate::cli::SchemaFileArgs;
+use crate::user_files::{self, name};
 
 /// UTF-16 needs up to twice as many bytes.
-const FILE_BYTES_MAX: u64 = 2 * SCHEMA_BYTES_MAX as u64 + 2;
+const FILE_BYTES_MAX: usize = 2 * SCHEMA_BYTES_MAX + 2;
 
 /// The schema of the file with its references, whose versions are numbers.
 pub(super) async fn definition(
@@ -30,22 +30,11 @@ pub(super) async fn definition(
     Ok(Definition { references, ..Definition::new(format, text) })
 }
 
-fn name(path: &Path) -> String {
-    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
-}
-
-#[allow(clippy::disallowed_types)] // The user's file.
 pub(super) fn read(path: &Path) -> Result<String, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", name(path));
-    let input: Box<dyn Read> = match path == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(std::fs::File::open(path).map_err(|error| failed(&error))?),
-    };
     let too_large = || failed(&format!("a schema has at most {} MiB", SCHEMA_BYTES_MAX >> 20));
-    let mut bytes = Vec::new();
-    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))? as u64
-        > FILE_BYTES_MAX
-    {
+    let bytes = user_files::read(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
+    if bytes.len() > FILE_BYTES_MAX {
         return Err(too_large());
     }
     if bytes.starts_with(b"Obj\x01") {

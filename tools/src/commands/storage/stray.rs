@@ -62,10 +62,10 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
             found.gaps.iter().for_each(|gap| output.failure(gap));
             Ok(output)
         }
-        StrayCommand::Adopt { names, topic, replace, execute } => {
+        StrayCommand::Adopt { names, topic, replace, execute, .. } => {
             adopt::run(client, found.named(&names)?, topic.as_deref(), replace, execute).await
         }
-        StrayCommand::Discard { names, topic, execute } => {
+        StrayCommand::Discard { names, topic, execute, .. } => {
             let strays = match &topic {
                 Some(topic) => found.strays.iter().filter(|it| it.log.topic == **topic).cloned().collect(),
                 None => found.named(&names)?,

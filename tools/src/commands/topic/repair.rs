@@ -183,6 +183,7 @@ impl Shape {
         let request = DeleteTopicsRequest {
             topics: vec![DeleteTopicState { name: Some(name.clone()), ..Default::default() }],
             topic_names: vec![name.clone()],
+            force: true,
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };

@@ -31,13 +31,14 @@ pub(super) async fn run(
     if let Some(name) = name.filter(|name| !destination.topics.contains_key(*name)) {
         return Err(format!("topic {name} does not exist; `weir topic restore --list` shows deleted topics"));
     }
-    let (bucket, layout) = (&destination.bucket, &destination.layout);
+    let Destination { bucket, layout, .. } = &destination;
     let dirs = bucket.list_dirs(&layout.topics_dir()).await.map_err(|error| error.to_string())?;
     let stored: Vec<Uuid> = dirs.iter().filter_map(|dir| dir.parse().ok()).collect();
     if stored.is_empty() {
         return Err(format!("{} has no topic of this cluster: check --from", bucket.location()));
     }
-    let (mut places, mut reads) = (Vec::new(), Vec::new());
+    let mut places = Vec::new();
+    let mut reads = Vec::new();
     for (topic, (topic_id, count)) in &destination.topics {
         if name.is_none_or(|name| name == topic)
             && (stored.contains(topic_id) || InternalTopic::of(topic) == Some(InternalTopic::ConsumerOffsets))
@@ -65,7 +66,7 @@ pub(super) async fn run(
             Err(error) => output.failure(format!("{topic}-{partition}: {error}")),
         }
     }
-    if discards && !output.is_empty() {
+    if discards && !client.is_dry_run && !output.is_empty() {
         output.note("the leaders delete these records from the bucket in their next round");
     }
     Ok(output)
@@ -79,11 +80,12 @@ async fn visit(
     id: PartitionId,
     discards: bool,
 ) -> Result<Vec<Vec<Value>>, RemoteError> {
-    let (bucket, layout) = (&destination.bucket, &destination.layout);
+    let Destination { bucket, layout, .. } = &destination;
     let keys = layout.partition(id);
     let manifest = Manifest::read(bucket, &keys.manifest()).await?.unwrap_or_default().0;
     let mut runs = manifest.set_aside();
-    if discards && !runs.is_empty() {
+    let deletes = discards && !destination.client.is_dry_run;
+    if deletes && !runs.is_empty() {
         let since_ms = runs.iter().map(|run| run.since_ms).collect();
         DiscardRequest { since_ms }.write(bucket, &keys.discard_request(), Condition::Always).await?;
     }
@@ -94,7 +96,7 @@ async fn visit(
     for generation in generations.list(bucket).await?.into_iter().filter(|one| one.is_set_aside()) {
         let since_ms = generation.validity().unwrap_or_default().complete_ms;
         runs.extend(generation.intact().map(|manifest| SetAside { since_ms, manifest: manifest.live() }));
-        if discards {
+        if deletes {
             delete_dir(bucket, &generation.keys.dir).await?;
         }
     }

@@ -1,10 +1,12 @@
-//! The columns of `weir topic describe` that the replicas report: uncleaned bytes, and the state of tiered storage.
+//! The columns of `weir topic describe` that the replicas report: offsets, sizes, and the state of tiered storage.
 
 use std::collections::BTreeMap;
 
 use admin::client::Client;
 use admin::cluster_state::log_dirs_with;
+use admin::offsets::{EARLIEST, LATEST, Offsets};
 use admin::replica_sizes::{ReplicaSize, replicas_in};
+use futures_util::future::join;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::Value;
@@ -20,8 +22,12 @@ pub(super) const TIER_COLUMNS: &[&str] = &[
     "tiering_error",
 ];
 
-/// What the leaders report. Kafka brokers report none of these values.
-pub(super) struct Storage(BTreeMap<NamedPartition, DescribeLogDirsPartition>);
+/// What the leaders report. Kafka brokers report only offsets and sizes.
+pub(super) struct Storage {
+    led: BTreeMap<NamedPartition, DescribeLogDirsPartition>,
+    earliest: Offsets,
+    latest: Offsets,
+}
 
 impl Storage {
     pub(super) async fn read(client: &Client, topics: &[MetadataResponseTopic]) -> Storage {
@@ -48,13 +54,19 @@ impl Storage {
                 leader.tiering_error = format!("broker {broker}: {}", report.tiering_error).into();
             }
         }
-        Storage(led)
+        // A leader that has not responded would delay the others. A user without the permission gets no report at all.
+        let responding =
+            partitions().filter(|(key, p)| p.leader_id >= 0 && (led.is_empty() || led.contains_key(key)));
+        let keys: Vec<NamedPartition> = responding.map(|(key, _)| key).collect();
+        let (earliest, latest) =
+            join(read_offsets(client, &keys, EARLIEST), read_offsets(client, &keys, LATEST)).await;
+        Storage { led, earliest, latest }
     }
 
     /// A note if the sizes of some partitions are unknown.
     pub(super) fn incomplete(&self, topics: &[MetadataResponseTopic]) -> Option<String> {
         let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let count = all.saturating_sub(self.0.len());
+        let count = all.saturating_sub(self.led.len());
         (count > 0).then(|| {
             format!(
                 "the storage of {count} of {all} partitions is unknown: it needs a leader that responds, and the \
@@ -63,16 +75,26 @@ impl Storage {
         })
     }
 
-    /// The value of `dirty_bytes`, followed by those of `TIER_COLUMNS` if the topic is tiered.
+    /// The values from `earliest` to `dirty_bytes`, followed by those of `TIER_COLUMNS` if the topic is tiered.
     pub(super) fn cells(&self, key: &NamedPartition) -> Vec<Value> {
-        let report = self.0.get(key);
-        let mut cells = vec![report.map(|report| report.dirty_bytes).filter(|bytes| *bytes >= 0).into()];
+        let report = self.led.get(key);
+        let mut cells = vec![
+            self.earliest.get(key).copied().into(),
+            self.latest.get(key).copied().into(),
+            report.map(|report| report.partition_size).into(),
+            report.map(|report| report.dirty_bytes).filter(|bytes| *bytes >= 0).into(),
+        ];
         if let Some(ReplicaSize { local_bytes, tier: Some(tier) }) = report.map(ReplicaSize::of) {
             cells.extend([local_bytes.into(), tier.remote_bytes.into(), tier.uncopied_bytes.into()]);
             cells.extend([tier.local_start.into(), tier.copied_end.into(), tier.error.into()]);
         }
         cells
     }
+}
+
+async fn read_offsets(client: &Client, keys: &[NamedPartition], timestamp: i64) -> Offsets {
+    let found = client.aside(async { Ok(client.cluster.offsets_for(keys.to_vec(), timestamp).await) }).await;
+    found.into_iter().flatten().filter_map(|(key, offset)| Some((key, offset.ok()?))).collect()
 }
 
 async fn read_reports(
