@@ -308,7 +308,7 @@ impl<K: Kind> ShardTask<K> {
         match error {
             AppendError::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
             AppendError::Leader(_)
-            | AppendError::ClosedShard
+            | AppendError::ClosedShard { .. }
             | AppendError::IdlePartition
             | AppendError::Mirrored { .. }
             | AppendError::UnexpectedOffset { .. } => ErrorCode::NotCoordinator,

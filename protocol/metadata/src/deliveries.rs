@@ -6,6 +6,7 @@
 //! **Invariant:** no user can make a delivery use another user's permissions or secrets for a source or destination
 //! that this user has not chosen.
 
+mod new_values;
 mod selection;
 
 use std::collections::BTreeMap;
@@ -74,6 +75,8 @@ const OF_OWNER: &[&str] = &[
     "names.ignore.case",
     "on.reject",
     "reject.retry.time",
+    "key.check",
+    "null.arrays",
     "order.check",
     "order.field",
     "tables.max",
@@ -82,9 +85,11 @@ const OF_OWNER: &[&str] = &[
     TOPIC_PATTERN,
 ];
 /// Release 0.2 would stop a delivery that has one of these settings.
-const OF_WEIR_VERSION_3: &str = "body.prefix body.separator body.suffix column.types connect.types content.type \
-    decimal.format defaults deleted.field guarantee jq.expand key.check key.format key.in.document metadata.columns method \
-    missing.fields names.ignore.case null.structs nulls oauth.url on.reject order.check order.field overflow.column \
+const OF_WEIR_VERSION_3: &str = "backup.output columns.fixed error.retry.time events.complete notes prefix.rules split \
+    body.prefix body.separator body.suffix column.types connect.types content.type \
+    decimal.format decode decode.format defaults deleted.field function.arn \
+    guarantee jq.expand key.check key.format key.in.document metadata.columns method \
+    missing.fields names.ignore.case null.arrays null.structs nulls oauth.url on.reject order.check order.field overflow.column \
     pipeline positions.index positions.table reject.retry.time retry.after.max rounding routing.field schema.rewrite \
     schema.subject skip table.identifier.fields table.location table.properties tables.max topic.pattern truncates \
     types.convert types.decode update write.mode";
@@ -220,7 +225,7 @@ pub fn decide_change(
         .filter(|name| is_changed(name) && !OF_OPERATORS.contains(name) && *name != PREVIOUS_VERSION)
         .collect();
     if !redefining.is_empty() {
-        let owner = decide_owner(present, changes, author)?;
+        let owner = decide_owner(name, present, changes, author)?;
         let keeps_owner = present.get(OWNER) == Some(&owner);
         let is_harmless = |name: &&str| OF_OWNER.contains(name) || name.starts_with(SECRET_PREFIX);
         if !(keeps_owner && redefining.iter().all(is_harmless)) {
@@ -266,6 +271,8 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
     }
     let is_new = |name: &str, value: &str| match name {
         PENDING => value == DISMISS,
+        "jq" | "prefix.jq" => new_values::is_new_jq(value),
+        "compression" | "format" => new_values::has_new_compression(values),
         TO | "table" | "schema" | "database" => value.contains("!{"),
         _ => OF_WEIR_VERSION_3.split(' ').any(|new| new == name),
     };
@@ -318,7 +325,7 @@ fn check_values(values: &Values) -> Result<(), String> {
 }
 
 /// An administrator's change keeps the owner, who would otherwise control a delivery with all permissions.
-fn decide_owner(present: &Values, changes: &Changes, author: &Author) -> Result<Str, String> {
+fn decide_owner(name: &str, present: &Values, changes: &Changes, author: &Author) -> Result<Str, String> {
     if author.is_by_token {
         return Err(
             "a delegation token cannot define a delivery, because the delivery would outlast it".to_owned()
@@ -326,7 +333,15 @@ fn decide_owner(present: &Values, changes: &Changes, author: &Author) -> Result<
     }
     match changes.get(OWNER).cloned().flatten() {
         None if author.is_administrator && present.contains_key(OWNER) => Ok(present[OWNER].clone()),
-        None => Ok(Str::from(author.principal.to_string())),
+        None => match present.get(OWNER).filter(|former| !author.principal.is(former)) {
+            // The former owner may still control the destination, so a user must lend permissions on purpose.
+            Some(former) => Err(format!(
+                "the delivery {name} belongs to {former}, and this change would give it your permissions; to take it \
+                 over, use `weir delivery alter {name} --owner {}`",
+                author.principal
+            )),
+            None => Ok(Str::from(author.principal.to_string())),
+        },
         Some(owner)
             if !Principal::parse(&owner).is_some_and(|it| it.is_of_client() && !it.name.is_empty()) =>
         {

@@ -58,7 +58,7 @@ pub struct Record {
     pub origin: Option<Box<Origin>>,
 }
 
-/// The number of a record in its KPL aggregate.
+/// The number of a record in its KPL aggregate, or in a value that was split.
 pub(crate) const PART_HEADER: &str = "weir.kpl.part";
 
 /// Where a record was in the delivery's topic.
@@ -134,6 +134,11 @@ pub trait Decoder: Send + Sync {
 
     /// The key's fields. A key that is not a record or a JSON object has the one field `key`.
     fn key<'a>(&'a self, record: &'a Record) -> Result<Option<Row<'a>>, RowError>;
+
+    /// Those of `schema.subject` and `column.types`.
+    fn declared_columns(&self) -> Result<Vec<Column>, RowError> {
+        Ok(Vec::new())
+    }
 
     /// False for plain JSON.
     fn has_schema(&self, _: &Record) -> bool {

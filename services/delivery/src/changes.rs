@@ -3,6 +3,7 @@
 mod debezium;
 mod decimals;
 mod keys;
+mod null_arrays;
 mod position;
 mod settings;
 #[cfg(test)]
@@ -16,6 +17,7 @@ pub(crate) use self::debezium::is_placeholder;
 use self::debezium::{Event, NEW_KEY, OLD_KEY, Operation, other_key};
 pub use self::decimals::Decimals;
 use self::keys::Keys;
+use self::null_arrays::NullArrays;
 use self::position::Order;
 pub use self::position::Position;
 use self::settings::Handling;
@@ -72,6 +74,7 @@ pub struct Changes {
     order: Order,
     keeps_positions: bool,
     decimals: Decimals,
+    null_arrays: NullArrays,
 }
 
 impl Changes {
@@ -109,14 +112,24 @@ impl Changes {
         record: &'a Record,
     ) -> Result<(Change<'a>, Position), RowError> {
         let partition = record.position_in_topic().0;
-        let mut position = Position { partition, order: None, timestamp_ms: record.timestamp_ms };
+        let mut position = Position::new(partition, None, record.timestamp_ms);
         let change = self.read(decoder, record, &mut position.order)?;
         // The insert that follows has the same position, possibly in another partition, and must replace the move.
         if matches!(change, Change::Move { .. }) {
             position.order = position.order.map(|order| order.saturating_sub(1));
             position.timestamp_ms = position.timestamp_ms.saturating_sub(1);
         }
+        position.needs_free_key = self.checks_new_keys()
+            && match &change {
+                Change::Move { .. } => true,
+                Change::Upsert { key, .. } => other_key(decoder, record.header(OLD_KEY), key).is_some(),
+                _ => false,
+            };
         Ok((change, position))
+    }
+
+    fn checks_new_keys(&self) -> bool {
+        self.mode == Mode::Debezium && self.keys.is_checked && matches!(self.order, Order::Source)
     }
 
     fn read<'a>(
@@ -125,7 +138,7 @@ impl Changes {
         record: &'a Record,
         order: &mut Option<i64>,
     ) -> Result<Change<'a>, RowError> {
-        let event = match decoder.value(record)? {
+        let mut event = match decoder.value(record)? {
             Decoded::Row { row, columns } if self.mode == Mode::Append => {
                 return Ok(Change::Append { row, columns });
             }
@@ -136,6 +149,7 @@ impl Changes {
             Decoded::Filtered => return Ok(self.filtered(decoder, record, order).unwrap_or(Change::Skip)),
         };
         *order = self.order.of(&event)?;
+        self.null_arrays.handle(&mut event, |name| decoder.sql_type(record, name))?;
         let Event { operation, mut row, columns, mut unchanged, before, .. } = event;
         match (operation, self.truncates) {
             (Operation::Upsert, _) => {

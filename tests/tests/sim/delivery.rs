@@ -2,6 +2,7 @@
 //! at the start of a step or within it: with a crash, a pause, lost responses, a broker's crash, or only its successor.
 
 mod functions;
+mod order;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -52,20 +52,17 @@ fn an_operator_keeps_the_owner_and_the_secrets() {
 }
 
 #[test]
-fn a_user_who_redefines_a_delivery_owns_it_and_gives_the_secrets_again() {
-    for setting in [
-        "to=http://b",
-        "jq=.a",
-        "dead.letter.topic=mine",
-        "credentials=c",
-        "secret.other=y",
-        "owner=User:bob",
-    ] {
-        let error = change(&created(), "bob", &[setting]).unwrap_err();
+fn another_user_must_take_a_delivery_over_and_give_the_secrets_again() {
+    for setting in
+        ["to=http://b", "jq=.a", "dead.letter.topic=mine", "credentials=c", "secret.other=y", OWNER]
+    {
+        let error = change(&created(), "bob", &[setting, "secret.token=x"]).unwrap_err();
+        assert!(error.contains("--owner User:bob"), "{setting}: {error}");
+        let error = change(&created(), "bob", &[setting, "owner=User:bob"]).unwrap_err();
         assert!(error.ends_with("secret.token"), "{setting}: {error}");
-        assert_eq!(change(&created(), "bob", &[setting, "secret.token"]).unwrap()[OWNER], *"User:bob");
+        let taken = change(&created(), "bob", &[setting, "owner=User:bob", "secret.token"]).unwrap();
+        assert_eq!(taken[OWNER], *"User:bob");
     }
-    assert_eq!(change(&created(), "bob", &["secret.token=x"]).unwrap()[OWNER], *"User:bob");
 }
 
 #[test]
@@ -83,7 +80,6 @@ fn only_an_administrator_names_another_owner() {
     assert!(with("admin", "owner=Node:self").is_err());
     assert!(with("token", "jq=.").unwrap_err().contains("delegation token"));
     assert!(change(&created(), "bob", &["owner.address=10.0.0.2"]).is_err());
-    assert_eq!(change(&created(), "bob", &[OWNER, "secret.token"]).unwrap()[OWNER], *"User:bob");
 }
 
 #[test]

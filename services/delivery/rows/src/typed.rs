@@ -64,13 +64,18 @@ impl SchemaDecoder {
         }
     }
 
-    /// Gives plain JSON the types of the schema, and returns its columns. For Protobuf, it uses the first message.
-    pub fn convert(&self, value: &mut Value<'_>) -> Result<&[Column], RowError> {
-        let columns = match &*self.schema {
+    /// For Protobuf, those of the first message.
+    pub fn columns(&self) -> Result<&[Column], RowError> {
+        match &*self.schema {
             // The index of the first message, and no fields.
-            Schema::Protobuf(_) => self.decode(&[0])?.1,
-            _ => &self.columns[..],
-        };
+            Schema::Protobuf(_) => Ok(self.decode(&[0])?.1),
+            _ => Ok(&self.columns),
+        }
+    }
+
+    /// Gives plain JSON the types of the schema, and returns its columns.
+    pub fn convert(&self, value: &mut Value<'_>) -> Result<&[Column], RowError> {
+        let columns = self.columns()?;
         if let Schema::Avro(schema) = &*self.schema {
             avro::convert_times(schema.types(), schema.root(), value);
         }

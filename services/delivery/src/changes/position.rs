@@ -11,9 +11,29 @@ pub struct Position {
     /// From `order.field`, or else the position in the log of Debezium's source.
     pub order: Option<i64>,
     pub timestamp_ms: i64,
+    /// The change gives a row another key, which must be free. It is not stored.
+    pub needs_free_key: bool,
 }
 
 impl Position {
+    pub fn new(partition: i32, order: Option<i64>, timestamp_ms: i64) -> Position {
+        Position { partition, order, timestamp_ms, needs_free_key: false }
+    }
+
+    /// `of_row` is the last change of a row that has the key. The later delete of that row would remove both.
+    pub fn check_free_key(&self, of_row: &Position) -> Result<(), RowError> {
+        // The move of the same row comes directly before.
+        let is_other = self.order.zip(of_row.order).is_some_and(|(own, other)| other < own.saturating_sub(1));
+        if self.needs_free_key && is_other {
+            return Err(RowError(
+                "the source has given a row the key of another row, as a DEFERRABLE key permits; set key.check=false, \
+                 and let Debezium take a new snapshot of the table"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// `stored` was applied earlier, so within a partition it has the lower offset.
     pub fn replaces(&self, stored: &Position) -> bool {
         match (self.order, stored.order) {

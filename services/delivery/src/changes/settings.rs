@@ -3,6 +3,7 @@
 use rows::Path;
 
 use super::keys::{KEY_FIELDS_MAX, Keys};
+use super::null_arrays::NullArrays;
 use super::position::Order;
 use super::{Changes, Decimals, Mode};
 use crate::options::{Choice, Flag, Options, SettingError, Table, Text, settings};
@@ -22,7 +23,8 @@ settings! { SETTINGS;
         "The columns of the [key](../guides/delivery-changes.md#keys), with commas. Default: the fields of the \
          record's key.";
     KEY_CHECK: Flag = Flag, "key.check", Output,
-        "Rejects a row that its tombstone could not delete. Default: `true` with `defaults=0.3`.";
+        "Rejects a row that its tombstone could not delete, or that gets the key of another row. \
+         Default: `true` with `defaults=0.3`.";
     TOMBSTONES: Choice<Handling> =
         Choice(&[("delete", Handling::Apply), ("skip", Handling::Skip), ("reject", Handling::Reject)]),
         "tombstones", Output, "What a record without a value does. Default: `skip` for appends, else `delete`.";
@@ -37,6 +39,11 @@ settings! { SETTINGS;
          Default: `true` with `defaults=0.3` or `order.field`.";
     ORDER_FIELD: Text = Text, "order.field", Output,
         "The path of an integer or a time that orders the changes of different partitions.";
+    NULL_ARRAYS: Choice<NullArrays> =
+        Choice(&[("check", NullArrays::Check), ("keep", NullArrays::Keep), ("store", NullArrays::Store)]),
+        "null.arrays", Output,
+        "For the [arrays that Debezium can erase](../guides/delivery-changes.md#large-arrays). Default: `check` with \
+         `defaults=0.3`, else `store`.";
     DECIMAL_FORMAT: Choice<Decimals> =
         Choice(&[("auto", Decimals::Auto), ("text", Decimals::Text), ("base64", Decimals::Base64)]),
         "decimal.format", Output,
@@ -91,7 +98,16 @@ impl Changes {
             order: order.map_or(Order::Source, Order::Field),
             keeps_positions,
             decimals: decimals(options, mode)?,
+            null_arrays: null_arrays(options, mode)?,
         })
+    }
+}
+
+fn null_arrays(options: &mut Options, mode: Mode) -> Result<NullArrays, SettingError> {
+    match options.find(&NULL_ARRAYS)? {
+        Some(_) if mode != Mode::Debezium => Err(SettingError::conflict("null.arrays needs mode=debezium")),
+        None if options.has_new_defaults() => Ok(NullArrays::Check),
+        chosen => Ok(chosen.unwrap_or(NullArrays::Store)),
     }
 }
 

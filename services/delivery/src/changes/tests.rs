@@ -30,7 +30,7 @@ fn shown(changes: &Changes, record: &Record) -> String {
 async fn decoded(settings: &[(&str, &str)], record: &Record) -> String {
     let mut options = Options::new(settings.iter().copied());
     let mut decoding = Decoding::new("t", decoding::Settings::new(&mut options).unwrap(), None);
-    shown_with(&changes(settings), &decoding.decoder(&[]).await.unwrap(), record)
+    shown_with(&changes(settings), &decoding.decoder(std::slice::from_ref(record)).await.unwrap(), record)
 }
 
 fn shown_with(changes: &Changes, decoder: &RecordDecoder, record: &Record) -> String {
@@ -165,7 +165,7 @@ fn a_changed_key_is_a_move_that_its_insert_replaces() {
 
 #[test]
 fn between_partitions_the_order_decides_and_then_the_timestamp() {
-    let at = |partition, order, timestamp_ms| Position { partition, order, timestamp_ms };
+    let at = Position::new;
     assert!(at(0, Some(1), 1).replaces(&at(0, Some(2), 2)));
     for (newer, older) in [
         (at(0, Some(2), 1), at(1, Some(1), 2)),
@@ -315,5 +315,29 @@ async fn a_flattened_delete_outlasts_an_expression_that_does_not_read_its_field(
         [("{id}", "delete"), ("del(.__deleted)", "delete"), ("{gone: .__deleted}", "upsert")]
     {
         assert!(decoded(&[NEW, ("mode", "upsert"), ("jq", jq)], &delete).await.starts_with(expected), "{jq}");
+    }
+}
+
+#[tokio::test]
+async fn an_array_that_debezium_can_erase_needs_a_decision() {
+    let result = async |setting, op, kind, array: serde_json::Value| {
+        let fields = json!([{ "field": "a", "type": "array", "optional": true, "items": { "type": kind } }]);
+        let schema =
+            json!({ "type": "struct", "fields": [{ "field": "after", "type": "struct", "fields": fields }] });
+        let payload = json!({ "op": op, "after": { "a": array }, "source": { "connector": "postgresql" } });
+        let value = Some(json!({ "schema": schema, "payload": payload }).to_string().into());
+        let record = Record { value, ..record(Some("k"), None) };
+        decoded(&[NEW, ("mode", "debezium"), setting], &record).await
+    };
+    for kind in ["double", "int16"] {
+        assert!(result(NEW, "c", kind, json!(vec![1; 500])).await.contains("null.arrays=keep"));
+        assert!(result(NEW, "c", kind, json!(vec![1; 50])).await.starts_with("upsert"));
+        assert!(result(("null.arrays", "store"), "c", kind, json!(vec![1; 500])).await.starts_with("upsert"));
+    }
+    assert!(result(NEW, "c", "int32", json!(vec![1; 500])).await.starts_with("upsert"));
+    let keep = ("null.arrays", "keep");
+    assert_eq!(result(keep, "u", "double", json!(null)).await, r#"upsert {"key":"k"} a"#);
+    for (setting, op, kind) in [(keep, "c", "double"), (keep, "u", "int32"), (NEW, "u", "double")] {
+        assert_eq!(result(setting, op, kind, json!(null)).await, r#"upsert {"key":"k","a":null} "#);
     }
 }

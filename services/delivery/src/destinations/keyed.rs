@@ -29,6 +29,8 @@ pub(super) struct Mark {
     timestamp_ms: i64,
     batch_ms: i64,
     is_delete: bool,
+    #[serde(skip)]
+    needs_free_key: bool,
 }
 
 /// How a change relates to the stored one.
@@ -55,15 +57,17 @@ impl Mark {
             timestamp_ms: position.timestamp_ms,
             batch_ms: batch.plan.time_ms,
             is_delete: false,
+            needs_free_key: position.needs_free_key,
         }
     }
 
     pub(super) fn deleting(self) -> Mark {
-        Mark { is_delete: true, ..self }
+        Mark { is_delete: true, needs_free_key: false, ..self }
     }
 
     pub(super) fn position(&self) -> Position {
-        Position { partition: self.partition, order: self.order, timestamp_ms: self.timestamp_ms }
+        let Mark { partition, order, timestamp_ms, needs_free_key, .. } = *self;
+        Position { partition, order, timestamp_ms, needs_free_key }
     }
 
     pub(super) fn to_json(self) -> String {
@@ -105,6 +109,17 @@ impl Mark {
     /// Whether the source is sending its changes again.
     pub(super) fn repeats(&self, stored: Option<Mark>) -> bool {
         stored.is_some_and(|it| it.history == self.history && self.position().repeats(&it.position()))
+    }
+
+    /// See `Position::check_free_key`.
+    pub(super) fn check_free_key(
+        &self,
+        of_key: Option<Mark>,
+        of_truncate: Option<Mark>,
+    ) -> Result<(), RowError> {
+        let has_row =
+            |it: &Mark| it.history == self.history && !it.is_delete && it.compare(of_truncate) == Age::Newer;
+        of_key.filter(has_row).map_or(Ok(()), |it| self.position().check_free_key(&it.position()))
     }
 
     /// Whether a move takes the row of its former key to the new one.

@@ -77,7 +77,7 @@ impl Rules<'_> {
 
     /// A record has only one number for its part, which an aggregate already uses.
     fn expands(&self) -> bool {
-        self.may_expand && self.decoder.may_expand() && !self.task.definition.unpacks_aggregates
+        self.may_expand && self.decoder.may_expand() && !self.task.definition.unpacking.is_on()
     }
 
     /// None if the record changes no table.

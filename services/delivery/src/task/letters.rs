@@ -15,6 +15,7 @@ use super::{TaskError, connections, describe, topics};
 use crate::batch::{Origin, Record};
 use crate::definition::Definition;
 use crate::function::writer::Writer;
+use crate::unpacking::Unpacking;
 
 /// A larger letter has a record batch of its own. The dead-letter topic must accept twice this size.
 const BATCH_BYTES: usize = 16 << 10;
@@ -127,7 +128,7 @@ pub(super) async fn send(
             .iter()
             .filter(|(key, _)| {
                 is_whole
-                    || of.unpacks_aggregates && key == crate::batch::PART_HEADER && record.part().is_some()
+                    || of.unpacking.is_on() && key == crate::batch::PART_HEADER && record.part().is_some()
             })
             .cloned()
             .chain(rows.map(|rows| (ROWS_HEADER.to_owned(), Some(rows.to_string().into()))))
@@ -216,7 +217,8 @@ pub(super) async fn restore(
     source.assign(origin.partition, origin.offset, Some(origin.offset + 1));
     let mut records = source.read_some(1, usize::MAX).await?.records;
     if letter.part().is_some() {
-        records = super::aggregates::unpack(records);
+        let unpacking = if of.unpacking.is_on() { &of.unpacking } else { &Unpacking::of_aggregates() };
+        records = unpacking.apply(records);
         records.retain(|record| record.part() == letter.part());
     }
     Ok(match records.pop() {

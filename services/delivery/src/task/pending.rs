@@ -4,10 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
-use super::ledger::Progress;
+use super::ledger::{Input, Progress};
 use super::letters::RowSet;
 use super::staging::Staged;
-use crate::batch::{Decoder, Record, ends_without, share_thread};
+use crate::batch::{Decoder, Plan, Record, ends_without, share_thread};
 use crate::changes::{Change, Changes};
 use crate::function::transform::Verdict;
 
@@ -71,11 +71,10 @@ impl Pending {
         }
     }
 
-    /// Removes the partitions that are finished or have stopped.
-    pub(super) fn keep_open(&mut self, stored: &Progress) {
-        self.ends.retain(|partition, end| {
-            *end > stored.offsets[partition] && !stored.stops.contains_key(partition)
-        });
+    /// Removes the partitions that are finished or must wait.
+    pub(super) fn keep_open(&mut self, stored: &Progress, input: &Input) {
+        self.ends
+            .retain(|partition, end| *end > stored.offsets[partition] && !stored.waits(*partition, input));
         self.records.retain(|record| self.ends.contains_key(&record.partition));
     }
 
@@ -87,6 +86,7 @@ impl Pending {
                 Err(reason) => (Record { key: None, value: None, ..original.clone() }, Some(reason.0)),
                 Ok(None) => {
                     self.dropped += 1;
+                    self.transformed.insert(place_of(&original), Transformed { original, failure: None });
                     continue;
                 }
             };
@@ -107,6 +107,15 @@ impl Pending {
     /// The record as it is in the topic.
     pub(super) fn original<'a>(&'a self, record: &'a Record) -> &'a Record {
         self.transformed.get(&place_of(record)).map_or(record, |it| &it.original)
+    }
+
+    /// The records of a batch as they are in the topic, including those that the transform has dropped.
+    pub(super) fn originals(&self, plan: &Plan) -> Vec<Record> {
+        if self.transformed.is_empty() {
+            return self.records.clone();
+        }
+        let ranges = plan.offsets.iter().map(|(index, it)| (*index, it.start, None)..(*index, it.end, None));
+        ranges.flat_map(|range| self.transformed.range(range)).map(|(_, it)| it.original.clone()).collect()
     }
 
     /// Interleaves the partitions, so that the older change of a key comes first. Each step takes the least of the first

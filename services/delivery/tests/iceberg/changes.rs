@@ -169,3 +169,33 @@ fn upserts_read_a_large_file_in_ranges() {
         assert_eq!(read(&context, &["text"]).await, [r#""new""#]);
     });
 }
+
+#[test]
+fn two_rows_cannot_share_a_key() {
+    simulate(1, |_, context| async move {
+        crate::support::model::assert_rejects_a_shared_key(|settings| open(settings, &context)).await;
+    });
+}
+
+#[test]
+fn a_new_table_does_not_depend_on_where_its_first_batch_ends() {
+    let cases = [("schema.evolution", "false"), ("order.check", "true"), ("partition.by", "b")];
+    for setting in cases {
+        let schemas = std::sync::Arc::new(std::sync::OnceLock::new());
+        for size in [1, 3] {
+            let first = std::sync::Arc::clone(&schemas);
+            simulate(1, |store, context| async move {
+                let values = [None, Some(r#"{"a":1}"#), Some(r#"{"a":2,"b":3}"#)];
+                let records: Vec<_> =
+                    (0..).zip(values).map(|(at, it)| record(0, at, Some("k"), it)).collect();
+                let mut destination = open(&[("defaults", "0.3"), ("mode", "upsert"), setting], &context);
+                for (number, part) in (0..).zip(records.chunks(size)) {
+                    destination.write(&batch(number, part.to_vec())).await.unwrap();
+                }
+                let fields =
+                    metadata(&store).1["schemas"].as_array().unwrap().last().unwrap()["fields"].clone();
+                assert_eq!(first.get_or_init(|| fields.clone()), &fields, "{setting:?}");
+            });
+        }
+    }
+}

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use delivery::batch::{Batch, Record};
+use delivery::destination::Destination;
 use serde_json::{Value, json};
 
 use super::{TIME_MS, batch, record};
@@ -111,12 +112,17 @@ impl History {
             }
             (0..7, ..) => self.delete(id, None),
             (7..14, Some(body), Some(free)) if debezium && moves => {
-                self.delete(id, Some(free));
-                self.put(free, Some(body));
+                self.change_key(id, free, body);
             }
             (14..23, body, _) => self.put(id, body),
             _ => self.put(id, None),
         }
+    }
+
+    fn change_key(&mut self, id: i64, new_id: i64, body: String) {
+        self.delete(id, Some(new_id));
+        self.put(new_id, Some(body));
+        self.records.last_mut().unwrap().headers.push(("__debezium.oldkey".to_owned(), Some(key(id).into())));
     }
 
     fn put(&mut self, id: i64, unchanged_body: Option<String>) {
@@ -159,4 +165,23 @@ impl History {
 
 fn key(id: i64) -> String {
     json!({ "id": id }).to_string()
+}
+
+/// The start of `SET id = id + 1` with a deferrable key. Each half of the key change must be rejected.
+pub(crate) async fn assert_rejects_a_shared_key(open: impl FnOnce(&[(&str, &str)]) -> Box<dyn Destination>) {
+    let features = Features { placeholders: false, ..Features::ALL };
+    let mut history =
+        History { records: Vec::new(), rows: BTreeMap::new(), features, random: Random(0), step: STEPS };
+    history.put(1, None);
+    history.put(2, None);
+    history.step += 1;
+    history.change_key(1, 2, "moved".to_owned());
+    let mut destination = open(&history.settings());
+    for (batch, index) in history.cut(|| 3).iter().zip([2, 1]) {
+        let rejections = destination.write(batch).await.unwrap();
+        assert!(
+            matches!(&rejections[..], [it] if it.index == index && it.reason.contains("DEFERRABLE")),
+            "{rejections:?}"
+        );
+    }
 }

@@ -61,6 +61,7 @@ pub(super) fn sql_type(schema: &Schema, path: &[&str]) -> Option<&'static str> {
     let of = if let Kind::Array(item) = &of.kind { without_null(schema.types(), *item) } else { of };
     match connect_type(of, Mapping::All) {
         Some(connect) => connect.sql_type(),
+        None if of.property("connect.type").and_then(|it| it.as_str()) == Some("int16") => Some("smallint"),
         None => (logical_type(of.logical?) == Type::Json).then_some("numeric"),
     }
 }

@@ -20,6 +20,7 @@ pub struct ConnectSchema {
 enum Node {
     Unknown,
     Plain(Type),
+    Short,
     Logical(ConnectType),
     /// With the basic mapping, it always has a fraction.
     VariableFraction,
@@ -58,7 +59,11 @@ impl ConnectSchema {
             _ => None,
         })?;
         let node = if let Node::List(element) = node { &**element } else { node };
-        if let Node::Logical(logical) = node { logical.sql_type() } else { None }
+        match node {
+            Node::Logical(logical) => logical.sql_type(),
+            Node::Short => Some("smallint"),
+            _ => None,
+        }
     }
 }
 
@@ -83,7 +88,8 @@ impl Node {
         let child = |name| member(schema, name).map_or(Node::Unknown, |it| Node::new(it, mapping));
         match text(schema, "type") {
             Some("boolean") => Node::Plain(Type::Boolean),
-            Some("int8" | "int16" | "int32") => Node::Plain(Type::Int),
+            Some("int16") => Node::Short,
+            Some("int8" | "int32") => Node::Plain(Type::Int),
             Some("int64") => Node::Plain(Type::Long),
             Some("float" | "float32") => Node::Plain(Type::Float),
             Some("double" | "float64") => Node::Plain(Type::Double),
@@ -132,6 +138,7 @@ impl Node {
         Some(match self {
             Node::Unknown | Node::VariableFraction => return None,
             Node::Plain(kind) => kind.clone(),
+            Node::Short => Type::Int,
             Node::Logical(logical) => logical.column_type(),
             Node::List(element) => Type::list(element.column_type()?),
             Node::Map(entry) => Type::map(entry[0].column_type()?, entry[1].column_type()?),

@@ -93,6 +93,9 @@ impl<'a> Round<'a> {
                 break;
             }
             writes.length += 1;
+            if writes.rejections.last().is_some_and(|it| it.0 == step.record) {
+                continue;
+            }
             match self.row(step) {
                 Ok(None) => {}
                 Ok(Some(_)) if is_delete && !self.stored.has_versions => {
@@ -160,6 +163,7 @@ impl<'a> Round<'a> {
 
     fn row(&mut self, step: &Step) -> Result<Option<Vec<u8>>, RowError> {
         let Some(version) = self.version(step) else { return Ok(None) };
+        step.mark.check_free_key(self.mark_of(&step.key), self.truncate)?;
         let source = step.source().and_then(|key| self.latest.get(key)?.row.as_ref());
         let row = match (&step.operation, source) {
             (Operation::Update { kept, overflow, .. }, Some(stored)) => {

@@ -1,4 +1,4 @@
-//! Derives a new table from its first batch.
+//! Derives a new table from its first record, or with the defaults of 0.2 from its first batch.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,6 @@ struct Creation<'a> {
     shape: Shape<'a>,
     time_types: TimeTypes,
     has_rows: bool,
-    /// The number of columns before those of the origin.
-    leading_columns: usize,
 }
 
 impl<'a> Creation<'a> {
@@ -66,20 +64,14 @@ impl<'a> Creation<'a> {
         }
         self.shape.follow(&mut row, schema);
         self.shape.fit(&mut row, schema, has_schema)?;
-        if !self.has_rows || !self.settings.settles_types {
-            self.leading_columns = self.shape.columns.len();
-        }
         self.has_rows = true;
         Ok(())
     }
 
     fn into_table(self) -> NewTable<'a> {
-        let Creation { settings, shape, time_types, leading_columns, .. } = self;
-        let length = shape.columns.len();
-        let mut columns = with_origin_columns(shape.columns);
-        columns[leading_columns..].rotate_left(length - leading_columns);
+        let Creation { settings, shape, time_types, .. } = self;
         NewTable {
-            columns,
+            columns: with_origin_columns(shape.columns),
             key: shape.key,
             has_identifier_fields: settings.has_identifier_fields,
             properties: &settings.properties,
@@ -110,8 +102,7 @@ pub(super) async fn start<'a>(
         checked => checked?,
     }
     let shape = Shape::of_new_table(settings);
-    let mut creation =
-        Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false, leading_columns: 0 };
+    let mut creation = Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false };
     let mut rejections = Vec::new();
     let mut deletes = EarlyDeletes::new();
     for (index, record) in batch.records.iter().enumerate() {
@@ -136,21 +127,24 @@ pub(super) async fn start<'a>(
                 Change::Truncate => None,
             };
             if settings.changes.keeps_positions() && deletes.len() < EARLY_DELETES_MAX {
+                if let Some(key) = key.as_ref().filter(|_| !creation.has_rows && can_start_with_key(settings))
+                {
+                    // The table stores the position of the delete. After an error, it stays in memory.
+                    let _ = creation.add(key, key.clone(), None, true);
+                }
                 deletes.insert((record.partition, record.offset), (key, position));
             }
             Ok(())
         });
         rejections.extend(added.err().map(|RowError(reason)| Rejection { index, reason }));
-        if stops && !creation.has_rows && !rejections.is_empty() {
+        let is_decided = if creation.has_rows {
+            settings.creates_from_one_record
+        } else {
+            stops && !rejections.is_empty()
+        };
+        if is_decided {
             break;
         }
-    }
-    if let Some(key) = deletes.values().find_map(|it| it.0.as_ref())
-        && !creation.has_rows
-        && can_start_with_key(settings)
-    {
-        // The table stores the position of the delete for other tasks. After an error, it stays in memory.
-        let _ = creation.add(key, key.clone(), None, true);
     }
     if !creation.has_rows {
         return Ok(Start::Nothing(rejections, deletes));

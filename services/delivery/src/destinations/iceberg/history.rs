@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use iceberg::{Key, LastChange, Place, Table};
+use rows::RowError;
 
 use crate::changes::Position;
 
@@ -42,10 +43,10 @@ impl Draft {
 }
 
 fn position_of(change: LastChange) -> Position {
-    Position { partition: change.partition, order: change.order, timestamp_ms: change.timestamp_ms }
+    Position::new(change.partition, change.order, change.timestamp_ms)
 }
 
-fn change_at(Position { partition, order, timestamp_ms }: Position, is_delete: bool) -> LastChange {
+fn change_at(Position { partition, order, timestamp_ms, .. }: Position, is_delete: bool) -> LastChange {
     LastChange { partition, order, timestamp_ms, is_delete }
 }
 
@@ -123,6 +124,14 @@ impl<'a> History<'a> {
         }
         let place = *self.effects.seen_places.entry(key).or_insert_with(|| self.table.place_of(key));
         place.map(|it| Draft::new(index, Source::Stored(it)))
+    }
+
+    /// See `Position::check_free_key`.
+    pub(super) fn check_free_key(&mut self, key: Key, position: Position) -> Result<(), RowError> {
+        if !position.needs_free_key || self.row(key, 0).is_none() {
+            return Ok(());
+        }
+        self.last_change(key).map_or(Ok(()), |last| position.check_free_key(&position_of(last)))
     }
 
     pub(super) fn put(&mut self, key: Key, position: Position, row: Draft) {

@@ -106,6 +106,7 @@ impl<'a> Selector<'a> {
                         .collect();
                 }
                 let key = self.shape.key_of(&mut key, &self.key_columns)?;
+                self.history.check_free_key(key, position)?;
                 if !self.history.is_newer(key, position) {
                     // As in the first batch of a table, an older change still adds its columns. It is never rejected.
                     let _ = self.shape.fit(&mut row, columns, self.target.has_schema(index));
@@ -122,6 +123,7 @@ impl<'a> Selector<'a> {
                     self.shape.key_of(&mut from, &self.key_columns)?,
                     self.shape.key_of(&mut to, &self.key_columns)?,
                 ];
+                self.history.check_free_key(keys[1], position)?;
                 self.shape.fit(&mut to, None, true)?;
                 self.history.move_row(keys, position, index);
             }

@@ -57,6 +57,8 @@ pub(super) struct Settings {
     pub(super) rewrites: bool,
     /// A new column gets its type from its first record, and not from its first batch.
     pub(super) settles_types: bool,
+    /// The same for a new table.
+    pub(super) creates_from_one_record: bool,
     may_guess: bool,
     pub(super) copies_on_write: bool,
     pub(super) maintenance: Option<Maintenance>,
@@ -93,6 +95,7 @@ impl Settings {
         let settles_types = options.has_new_defaults() && evolution == Evolution::Grow;
         Ok(Settings {
             settles_types,
+            creates_from_one_record: options.has_new_defaults(),
             may_guess: settles_types && rewrites != Some(false),
             rewrites: rewrites.unwrap_or(options.has_new_defaults() && changes.mode() != Mode::Append),
             changes,

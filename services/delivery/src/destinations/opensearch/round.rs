@@ -163,6 +163,7 @@ impl Store {
             Age::Superseded if step.source().is_none() => step.version.min(stored_version.saturating_sub(1)),
             Age::Superseded | Age::Older => return Ok(()),
         };
+        step.mark.check_free_key(mark_of(&step.target), truncate)?;
         let completed = match (&step.operation, source) {
             (Operation::Copy { from }, _)
                 if source.is_none() || !step.mark.moves_row(mark_of(from), truncate) =>

@@ -1,4 +1,4 @@
-//! The transactions of a batch: usually one, or several if a row changes very often.
+//! The transactions of a batch: usually one, or several if a row changes very often, or a column its type.
 
 use super::Postgres;
 use super::catalog::Catalog;
@@ -11,7 +11,8 @@ use super::versions::Versions;
 use crate::batch::Batch;
 use crate::changes::Mode;
 use crate::destination::{Failure, Rejection};
-use crate::destinations::tables::PLANS_MAX;
+use crate::destinations::tables::planner::Layout;
+use crate::destinations::tables::{PLANS_MAX, Table};
 
 impl Postgres {
     pub(super) async fn commit(
@@ -19,10 +20,11 @@ impl Postgres {
         connection: &Connection,
         batch: &Batch,
     ) -> Result<Vec<Rejection>, Failure> {
-        let Catalog { types, table: name, rules, .. } = &self.catalog;
+        let name = &self.catalog.table;
         // The rows that Redshift has rejected, in the order of the batch.
         let mut bad_rows: Vec<Rejection> = Vec::new();
-        for _ in 0..PLANS_MAX {
+        let mut attempts = 0..PLANS_MAX;
+        while attempts.next().is_some() {
             connection.begin().await?;
             let state = self.progress.lock(connection, batch).await?;
             if let State::Committed(rejections) = state {
@@ -30,11 +32,7 @@ impl Postgres {
                 return Ok(rejections);
             }
             let stored = self.catalog.lock(connection).await?;
-            let mut pieces = match rules.changes.mode() {
-                Mode::Append => Pieces::default(),
-                _ => self.progress.pieces(connection, &batch.plan).await?,
-            };
-            let layout = stored.layout_from(types, rules, batch, pieces.ends()).await;
+            let (mut pieces, layout) = self.next_layout(connection, batch, &stored).await?;
             if layout.table != stored {
                 // In a transaction of its own, because it blocks readers, and two tasks with locks would deadlock.
                 connection.run("ROLLBACK").await?;
@@ -61,8 +59,18 @@ impl Postgres {
             match &self.staging {
                 _ if indexes.is_empty() => {}
                 None => {
-                    let write = self.write_pieces(load, &indexes, &rejections, &mut pieces, truncates);
-                    let Some(found) = Box::pin(write).await? else { continue };
+                    let write = self.write_pieces(
+                        load,
+                        &indexes,
+                        &rejections,
+                        &mut pieces,
+                        truncates,
+                        layout.first_retyping,
+                    );
+                    let Some(found) = Box::pin(write).await? else {
+                        attempts = 0..PLANS_MAX;
+                        continue;
+                    };
                     rejections.extend(found);
                 }
                 Some(staging) => match Box::pin(staging.load(&load, &indexes)).await {
@@ -85,8 +93,30 @@ impl Postgres {
         )))
     }
 
+    /// It ends before a change of a type. The server then converts the earlier rows, as it does those of earlier batches.
+    async fn next_layout(
+        &self,
+        connection: &Connection,
+        batch: &Batch,
+        stored: &Table,
+    ) -> Result<(Pieces, Layout), Failure> {
+        let Catalog { types, rules, .. } = &self.catalog;
+        let splits = rules.has_new_defaults && self.staging.is_none();
+        let pieces = match rules.changes.mode() {
+            Mode::Append if !splits => Pieces::default(),
+            _ => self.progress.pieces(connection, &batch.plan).await?,
+        };
+        let until = |end| stored.layout_from(types, rules, batch, pieces.ends(), end);
+        let mut layout = until(batch.records.len()).await;
+        if let Some(end) = layout.first_retyping.take().filter(|_| splits) {
+            layout = until(end).await;
+            layout.first_retyping = Some(end);
+        }
+        Ok((pieces, layout))
+    }
+
     /// Returns the server's rejections, and leaves the last transaction open. None if the table or the progress has
-    /// changed between two transactions. `known` has the other rejections, in their order.
+    /// changed between two transactions, or at `retyping`. `known` has the other rejections, in their order.
     async fn write_pieces(
         &self,
         mut load: Load<'_>,
@@ -94,6 +124,7 @@ impl Postgres {
         mut known: &[Rejection],
         pieces: &mut Pieces,
         truncates: bool,
+        retyping: Option<usize>,
     ) -> Result<Option<Vec<Rejection>>, Failure> {
         let Load { connection, catalog, table, batch, positions, .. } = load;
         let mut found = Vec::new();
@@ -103,14 +134,19 @@ impl Postgres {
             let mut rejections = load.run(indexes, &mut versions).await?;
             found.extend_from_slice(&rejections);
             indexes = &indexes[indexes.partition_point(|it| versions.admits(*it))..];
-            let is_last = indexes.is_empty() || batch.stops_at_rejection && !found.is_empty();
-            let Some(end) = versions.end.filter(|_| !is_last) else { return Ok(Some(found)) };
+            let end = if indexes.is_empty() { retyping } else { versions.end };
+            let Some(end) = end.filter(|_| !batch.stops_at_rejection || found.is_empty()) else {
+                return Ok(Some(found));
+            };
             let (passed, later) = known.split_at(known.partition_point(|it| it.index < end));
             rejections.extend_from_slice(passed);
             self.progress
                 .store_piece(connection, batch, &batch.records[start..end], &rejections, pieces)
                 .await?;
             connection.run("COMMIT").await?;
+            if indexes.is_empty() {
+                return Ok(None);
+            }
             known = later;
             start = end;
 

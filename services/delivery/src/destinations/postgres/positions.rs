@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use rows::RowError;
+
 use super::catalog::TableName;
 use super::connection::{Connection, QueryError};
 use super::progress::lock_key;
@@ -53,6 +55,11 @@ impl Known {
         self.changed.get(key).copied().or_else(|| stored(key)).or_else(|| stored(&self.truncation))
     }
 
+    fn check_free_key(&self, step: &Step) -> Result<(), RowError> {
+        let of_row = step.keys.last().and_then(|key| self.last(key)).filter(|it| !it.is_deleted);
+        of_row.map_or(Ok(()), |it| step.position.check_free_key(&it.position))
+    }
+
     /// Returns whether the step must be applied.
     fn admit(&mut self, step: &mut Step) -> bool {
         let Step { position, offset, .. } = *step;
@@ -96,11 +103,7 @@ fn key_columns(table: &Table) -> String {
 /// None for another topic.
 fn parse(fields: &[String]) -> Option<Last> {
     let [partition, offset, order, timestamp_ms, is_deleted] = fields else { return None };
-    let position = Position {
-        partition: partition.parse().ok()?,
-        order: order.parse().ok(),
-        timestamp_ms: timestamp_ms.parse().ok()?,
-    };
+    let position = Position::new(partition.parse().ok()?, order.parse().ok(), timestamp_ms.parse().ok()?);
     Some(Last { position, offset: offset.parse().ok()?, is_deleted: is_deleted == "true" })
 }
 
@@ -165,7 +168,10 @@ impl Positions {
         steps: &mut Vec<Step>,
     ) -> Result<(), QueryError> {
         let mut known = self.read(connection, plan, steps).await?;
-        steps.retain_mut(|step| known.admit(step));
+        for mut step in std::mem::take(steps) {
+            known.check_free_key(&step)?;
+            steps.extend(known.admit(&mut step).then_some(step));
+        }
         self.write(connection, plan, table, known).await
     }
 
@@ -256,7 +262,7 @@ impl Positions {
         plan: &Plan,
         position: Position,
     ) -> String {
-        let Position { partition, order, timestamp_ms } = position;
+        let Position { partition, order, timestamp_ms, .. } = position;
         let order = order.map_or_else(|| "NULL::bigint".to_owned(), |it| it.to_string());
         let keys = format!("{} WHERE scope = {} AND {IS_ROW}", self.table, self.scope);
         let topic = literal(&plan.topic);

@@ -27,6 +27,8 @@ pub(in crate::destinations) struct Layout {
     /// The accepted records that truncate the table.
     pub(crate) truncates: Vec<usize>,
     pub(crate) rejections: Vec<Rejection>,
+    /// The start of the first record that changes the type of a column which earlier records have written.
+    pub(crate) first_retyping: Option<usize>,
     notes: BTreeSet<String>,
 }
 
@@ -47,22 +49,24 @@ impl Layout {
 
 impl Table {
     pub(crate) async fn layout(&self, dialect: &dyn Dialect, rules: &Rules, batch: &Batch) -> Layout {
-        self.layout_from(dialect, rules, batch, &BTreeMap::new()).await
+        self.layout_from(dialect, rules, batch, &BTreeMap::new(), batch.records.len()).await
     }
 
-    /// Leaves out the records before these offsets.
+    /// Leaves out the records before these offsets, and those from the index `end`.
     pub(crate) async fn layout_from(
         &self,
         dialect: &dyn Dialect,
         rules: &Rules,
         batch: &Batch,
         starts: &BTreeMap<i32, i64>,
+        end: usize,
     ) -> Layout {
         let mut planner = Planner::new(self, dialect, rules);
         let mut accepted = Vec::new();
+        let mut first_retyping = None;
         let mut truncates = Vec::new();
         let mut rejections = Vec::new();
-        for (index, record) in batch.records.iter().enumerate() {
+        for (index, record) in batch.records[..end].iter().enumerate() {
             share_thread(index).await;
             if starts.get(&record.partition).is_some_and(|start| record.offset < *start) {
                 continue;
@@ -74,6 +78,9 @@ impl Table {
                 Ok(Change::Skip) => {}
                 Ok(change) => {
                     accepted.push(index);
+                    if std::mem::take(&mut planner.has_retyped) && first_retyping.is_none() {
+                        first_retyping = Some(batch.record_start(index)).filter(|start| *start > accepted[0]);
+                    }
                     truncates.extend(matches!(change, Change::Truncate).then_some(index));
                 }
                 Err(RowError(reason)) => {
@@ -84,7 +91,7 @@ impl Table {
                 }
             }
         }
-        Layout { truncates, ..planner.finish(accepted, rejections) }
+        Layout { truncates, first_retyping, ..planner.finish(accepted, rejections) }
     }
 }
 
@@ -98,6 +105,7 @@ pub(in crate::destinations) struct Planner<'a> {
     source: Option<(&'a dyn Decoder, &'a Record)>,
     /// The last schema whose types the columns have followed.
     followed: Vec<Column>,
+    has_retyped: bool,
     notes: BTreeSet<String>,
 }
 
@@ -124,12 +132,20 @@ impl<'a> Planner<'a> {
             table: stored.clone(),
             source: None,
             followed: Vec::new(),
+            has_retyped: false,
             notes: BTreeSet::new(),
         }
     }
 
     pub(crate) fn finish(self, accepted: Vec<usize>, rejections: Vec<Rejection>) -> Layout {
-        Layout { table: self.table, accepted, truncates: Vec::new(), rejections, notes: self.notes }
+        Layout {
+            table: self.table,
+            accepted,
+            truncates: Vec::new(),
+            rejections,
+            first_retyping: None,
+            notes: self.notes,
+        }
     }
 
     fn evolution(&self) -> Evolution {
@@ -227,6 +243,7 @@ impl<'a> Planner<'a> {
             self.table.key = draft.key;
             self.table.is_own = true;
         }
+        self.has_retyped |= !draft.widened.is_empty();
         draft.widened.into_iter().for_each(|(at, column)| self.table.columns[at] = column);
         draft.added.columns.into_iter().for_each(|column| self.table.push(column));
     }

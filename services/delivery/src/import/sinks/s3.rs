@@ -84,7 +84,7 @@ fn translate_format(work: &mut Translation, flow: &mut Flow) {
     if format == "parquet" {
         let codec = work.word("parquet.codec", "snappy").replace("uncompressed", "none");
         match codec.as_str() {
-            "snappy" | "zstd" | "none" => work.set("compression", codec),
+            "snappy" | "gzip" | "zstd" | "none" => work.set("compression", codec),
             _ => work.differs("parquet.codec", "the delivery uses zstd"),
         }
         return flow.keep_debezium_encodings(work);

@@ -1,5 +1,6 @@
 //! Reads the records of one batch, as far as the memory allows, and does the work that is due meanwhile.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -56,10 +57,10 @@ impl Runner {
         }
     }
 
-    /// The source reads all partitions that have not stopped.
+    /// The source reads all partitions that need not wait.
     pub(super) fn assign_partitions(&self, source: &mut Source) {
         for (&partition, &offset) in &self.stored.offsets {
-            match (source.is_assigned(partition), self.stored.stops.contains_key(&partition)) {
+            match (source.is_assigned(partition), self.stored.waits(partition, &self.input)) {
                 (true, true) => source.unassign(partition),
                 (false, false) => source.assign(partition, offset, None),
                 _ => {}
@@ -119,25 +120,33 @@ impl Runner {
         read: Collected,
     ) -> Result<Collected, TaskError> {
         let positions = source.positions().clone();
-        let changes = self.task.changes.as_ref().filter(|it| it.keeps_positions() && positions.len() > 1);
-        let Some(changes) = changes.filter(|_| !read.records.is_empty()) else { return Ok(read) };
-        let ends =
-            offsets_at(&self.task.kafka, &self.input.topic, positions.clone().into_keys(), LATEST).await?;
-        if ends.iter().all(|(partition, end)| positions[partition] >= *end) {
+        if !self.input.has_one_lane || positions.len() < 2 || read.records.is_empty() {
             return Ok(read);
         }
         // The records that have arrived meanwhile get a little room.
         let bytes_max = self.task.definition.batch_bytes.min(read.bytes + read.bytes / 4);
-        let alignment = Alignment::new(read, &positions, &ends, bytes_max);
-        let steps =
-            Source::in_steps(&self.task.kafka, &self.input.topic, source.topic_id(), alignment.step_bytes());
-        let aligned = self.task.in_turn(Box::pin(alignment.run(steps, changes, &mut self.decoding))).await?;
-        aligned
-            .ends
-            .iter()
-            .filter(|(index, end)| positions[*index] != **end)
-            .for_each(|(index, _)| source.unassign(*index));
+        let aligned = self.read_aligned(read, &positions, bytes_max).await?;
+        for (partition, _) in aligned.ends.iter().filter(|(index, end)| positions[*index] != **end) {
+            source.unassign(*partition);
+        }
         Ok(aligned)
+    }
+
+    /// `positions` are those after `read`.
+    pub(super) async fn read_aligned(
+        &mut self,
+        read: Collected,
+        positions: &BTreeMap<i32, i64>,
+        bytes_max: usize,
+    ) -> Result<Collected, TaskError> {
+        let ends =
+            offsets_at(&self.task.kafka, &self.input.topic, positions.clone().into_keys(), LATEST).await?;
+        let is_behind = ends.iter().any(|(partition, end)| positions[partition] < *end);
+        let Some(changes) = self.task.changes.as_ref().filter(|_| is_behind) else { return Ok(read) };
+        let alignment = Alignment::new(read, positions, &ends, bytes_max);
+        let topic_id = Uuid(self.stored.header.topic_id);
+        let steps = Source::in_steps(&self.task.kafka, &self.input.topic, topic_id, alignment.step_bytes());
+        self.task.in_turn(Box::pin(alignment.run(steps, changes, &mut self.decoding))).await
     }
 
     /// Returns whether the batch can take more.

@@ -32,7 +32,7 @@ impl Runner {
         self.repeat_plan().await?;
         self.add_partitions().await?;
         let mut source = self.source();
-        source.weigh = letters::weight;
+        source.weigh = Box::new(letters::weight);
         source.assign_to_end(&self.stored.offsets).await?;
         Ok(source)
     }

@@ -116,10 +116,8 @@ impl Runner {
         if self.stored.stops.is_empty() {
             self.status.send_modify(|status| status.oldest_undelivered_ms = None);
         }
-        self.task.status.send_modify(|status| {
-            status.records += records as u64;
-            status.dead_letters += dead_letters as u64;
-        });
+        let now_ms = self.task.kafka.host.clock().wall_ms();
+        self.task.status.send_modify(|status| status.count(records, dead_letters, now_ms));
     }
 
     pub(super) fn note_oldest(&self, records: &[Record]) {

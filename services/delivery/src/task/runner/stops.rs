@@ -1,5 +1,5 @@
 //! Partitions that wait at a rejected record. The runner retries that record in batches of its own, between those of
-//! the other partitions.
+//! the other partitions. In an ordered topic, only older changes may pass it.
 
 use std::time::Duration;
 
@@ -11,10 +11,11 @@ use crate::batch::Record;
 use crate::task::TaskError;
 use crate::task::ledger::{Progress, Stop, short_reason};
 use crate::task::pending::Pending;
-use crate::task::source::Source;
+use crate::task::source::{Collected, Source};
 
 /// How long a repair of the table can stay unnoticed.
 const WAIT_MAX: Duration = Duration::from_secs(15);
+const RETRY_BYTES: usize = 16 << 10;
 
 impl Runner {
     /// It depends only on what is committed, so that a repeated plan has the same result.
@@ -40,6 +41,9 @@ impl Runner {
     pub(super) fn stop_at(&mut self, next: &mut Progress, record: &Record, reason: &str) {
         let Record { partition, offset, .. } = *record;
         assert!(next.offsets[&partition] == offset, "a partition waits at its first undelivered record");
+        if self.input.has_one_lane {
+            next.stops.retain(|other, _| *other == partition);
+        }
         let stop = next.stops.entry(partition).or_insert_with(|| {
             let delivery = &self.task.definition.name;
             tracing::warn!(
@@ -73,8 +77,12 @@ impl Runner {
         let mut next = self.stored.clone();
         let stop = next.stops.get_mut(&partition).expect("only a stopped partition is retried");
         stop.is_skipped = self.is_skipped(partition, stop);
+        let is_alone = stop.is_skipped || !self.input.has_one_lane || next.offsets.len() == 1;
         if next != self.stored {
             self.commit(next, &[]).await?;
+        }
+        if !is_alone {
+            return self.retry_in_order(partition).await;
         }
         let mut source =
             Source::new(&self.task.kafka, &self.input.topic, Uuid(self.stored.header.topic_id), 0);
@@ -85,6 +93,19 @@ impl Runner {
         let read = read?;
         self.note_oldest(&read.records);
         self.write(read).await
+    }
+
+    /// The record may need an older change that has since arrived in another partition.
+    async fn retry_in_order(&mut self, partition: i32) -> Result<(), TaskError> {
+        let starts = self.stored.offsets.clone();
+        self.retry_at.insert(partition, self.now() + WAIT_MAX);
+        let read = self.read_aligned(Collected::default(), &starts, RETRY_BYTES).await?;
+        self.note_oldest(&read.records);
+        self.write(read).await?;
+        if self.stored.offsets != starts && self.stored.offsets[&partition] == starts[&partition] {
+            self.retry_at.insert(partition, self.now());
+        }
+        Ok(())
     }
 
     /// That of the partition that has waited longest.

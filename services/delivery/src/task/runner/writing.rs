@@ -8,14 +8,16 @@ use futures_util::FutureExt;
 use super::Runner;
 use super::planning::Planned;
 use crate::batch::{Batch, Plan, ends_without};
+use crate::decoding::RecordDecoder;
 use crate::destination::Failure;
+use crate::destinations::error_output::BACKUP;
 use crate::task::arrangement::Rejected;
 use crate::task::ledger::{MostlyRejected, Progress, short_reason};
 use crate::task::letters::Letter;
 use crate::task::pending::Pending;
 use crate::task::source::Collected;
 use crate::task::tables::Part;
-use crate::task::{Step, TaskError, aggregates};
+use crate::task::{Step, TaskError};
 
 impl Runner {
     pub(super) async fn write(
@@ -28,9 +30,7 @@ impl Runner {
         if self.input.has_letters {
             return Box::pin(self.write_letters(pending)).await;
         }
-        if self.task.definition.unpacks_aggregates {
-            pending.records = aggregates::unpack(pending.records);
-        }
+        pending.records = self.task.definition.unpacking.apply(pending.records);
         self.write_records(pending).await
     }
 
@@ -47,7 +47,7 @@ impl Runner {
             let result = self.write_batch(&mut pending).boxed().await;
             self.running_batch = None;
             result?;
-            pending.keep_open(&self.stored);
+            pending.keep_open(&self.stored, &self.input);
             if pending.ends.is_empty() {
                 return Ok(());
             }
@@ -61,6 +61,7 @@ impl Runner {
         let stops_at_rejection = self.stops_at_rejection(pending);
         let Planned { plan, mut progress, decoder, mut arrangement, mut rest } = self.plan(pending).await?;
         self.commit_plan(&progress).await?;
+        self.write_backup(&plan, pending).boxed().await?;
         let is_sparse =
             self.task.splits_batches() || self.input.has_letters && self.task.definition.has_pattern();
         let mut parts = arrangement.parts(pending, |fields, records| Batch {
@@ -114,6 +115,25 @@ impl Runner {
             let mut finished = planned.clone();
             finished.finish_plan();
             self.commit(finished, &[]).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_backup(&mut self, plan: &Plan, pending: &Pending) -> Result<(), TaskError> {
+        if self.input.has_letters || !self.task.definition.options.contains(BACKUP.name) {
+            return Ok(());
+        }
+        let batch = Batch {
+            plan: plan.clone(),
+            starts: BTreeMap::new(),
+            records: pending.originals(plan),
+            decoder: Box::new(RecordDecoder::json()),
+            stops_at_rejection: false,
+            is_sparse: false,
+            history: 0,
+        };
+        while let Err(failure) = self.tables.write_backup(&batch).await {
+            self.wait_with_batch(failure).await?;
         }
         Ok(())
     }

@@ -22,6 +22,8 @@ async fn the_rows_do_not_depend_on_where_batches_end() {
         (Features::ALL, ("order.check", "true"), Some(partitioned), 2),
         (in_order, ("guarantee", "at-least-once"), Some(") ENGINE = ReplacingMergeTree(n)"), 1),
     ];
+    crate::support::model::assert_rejects_a_shared_key(|settings| server.open_with("shifted", settings))
+        .await;
     for (seed, (features, setting, engine, attempts)) in (0..).zip(cases) {
         let history = History::new(seed, features);
         for (cut, batches) in history.cuts().iter().enumerate() {

@@ -247,3 +247,9 @@ async fn a_truncate_keeps_the_documents_of_other_topics() {
     }
     assert_eq!(search.documents("t").await, [json!({ "id": 2 })]);
 }
+
+#[tokio::test]
+async fn two_rows_cannot_share_a_key() {
+    let search = fake().await;
+    crate::support::model::assert_rejects_a_shared_key(|settings| search.open("shifted", settings)).await;
+}

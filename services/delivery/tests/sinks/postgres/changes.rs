@@ -15,6 +15,9 @@ use crate::support::{batch, batch_of, record};
 async fn the_table_does_not_depend_on_where_batches_end() {
     let Some(server) = Server::start() else { return };
     histories_end_as_the_model(&server).await;
+    crate::support::model::assert_rejects_a_shared_key(|settings| open(server.port, "shifted", settings))
+        .await;
+    types_change_in_steps(&server).await;
     constraints_act_as_on_single_records(&server).await;
     related_changes_keep_their_order(&server).await;
     a_frequent_key_leaves_few_versions(&server).await;
@@ -38,6 +41,25 @@ pub(super) fn keyed(changes: &[(u64, impl AsRef<str>)]) -> Vec<Record> {
         )
     });
     records.collect()
+}
+
+async fn types_change_in_steps(server: &Server) {
+    let steps =
+        [("int32", "Date", json!(1)), ("int64", "Timestamp", json!(1000)), ("string", "Other", json!("x"))];
+    let events = steps.map(|(kind, name, value)| {
+        let field = json!({"field": "v", "type": kind, "name": format!("io.debezium.time.{name}")});
+        json!({"schema": {"type": "struct", "fields": [field]}, "payload": {"v": value}}).to_string()
+    });
+    let records = keyed(&(1..).zip(events).collect::<Vec<_>>());
+    for (mode, size) in [("upsert", 1), ("upsert", 3), ("append", 3)] {
+        let table = format!("steps_{mode}_{size}");
+        let mut destination = open(server.port, &table, &[("defaults", "0.3"), ("mode", mode)]);
+        for (part, number) in records.chunks(size).zip(0..) {
+            assert_eq!(destination.write(&batch(number, part.to_vec())).await, Ok(vec![]));
+        }
+        let rows = server.sql(&format!("SELECT v FROM {table} ORDER BY v")).await;
+        assert_eq!(rows, "1970-01-01 00:00:01;1970-01-02 00:00:00;x", "{table}");
+    }
 }
 
 async fn histories_end_as_the_model(server: &Server) {
