@@ -121,7 +121,7 @@ test('a user with few rights sees no foreign name and no button, and cannot chan
   const page = await suite.open('reader');
   assert.doesNotMatch(await shows(page, '/topics', /2 rows/), /secret|Create topic|Settings/);
   const links = (label) => page.locator(`nav[aria-label=${label}] a`).allInnerTexts();
-  assert.deepEqual(await links('Main'), ['Overview', 'Topics', 'Schemas', 'Transactions', 'Brokers']);
+  assert.deepEqual(await links('Main'), ['Overview', 'Topics', 'Schemas', 'Transactions', 'Streams', 'Brokers']);
   await follow(page, 'listed');
   assert.deepEqual(await links('Views'), ['Consumers', 'Partitions']);
   await shows(page, '/users', /You need the DESCRIBE permission on the cluster/);

@@ -25,7 +25,11 @@ test('a delivery shows its status, and a stopped one appears on the overview', a
   await shows(page, '/deliveries', /clicks\s+running\s+needs attention\s+clicks\s+file:.*\s1\s*$/);
   await assertAccessible(page, 'deliveries');
   assert.match(await follow(page, 'clicks'), /Dead letters\s+1\s.*User:ann.*broker 1\s+running.*<img>/s);
-  await shows(page, '/', /Deliveries have problems.*clicks is running: /s);
+  await shows(page, PAGE, /Last write\s+(just now|.* ago)\s+1 message[^]*Last written to\s+\S+\/clicks-0-/);
+  assert.equal(await page.locator('figure', { hasText: 'Rate' }).locator('path.line').count(), 1);
+  assert.match(await follow(page, 'Dead letters'), /1 waiting[^]*clicks:0:1\s+\S.*\s+not JSON/);
+  await assertAccessible(page, 'dead-letters');
+  await shows(page, '/', /Deliveries\s+1\s+1 with problems.*Deliveries have problems.*clicks is running: /s);
   const acl = '--allow-principal User:ann --topic clicks --operation read';
   await weir(`acl remove ${acl}`);
   await shows(page, '/', /Needs attention.*Deliveries are failing.*clicks is stopped: /s);
@@ -37,11 +41,31 @@ test('a delivery shows its status, and a stopped one appears on the overview', a
 
 test('a user who may only see a delivery gets no button, and cannot change it', async () => {
   const page = await suite.open('viewer');
-  assert.doesNotMatch(await shows(page, PAGE, /State\s+running/), /Pause|More/);
-  await shows(page, `${PAGE}/reset`, /You need the ALTER_CONFIGS permission/);
+  assert.doesNotMatch(await shows(page, PAGE, /State\s+running/), /Pause|More|Edit/);
+  for (const path of [`${PAGE}/reset`, `${PAGE}/edit`, '/delivery/new/http']) {
+    await shows(page, path, /You need the ALTER_CONFIGS permission/);
+  }
+  await shows(page, `${PAGE}/dead-letters`, /Permission denied/);
+  for (const step of ['preview', '']) {
+    const form = { step, 'set.topic': 'clicks', 'set.interval': '9s' };
+    const refused = await page.request.post(`${PAGE}/edit`, { form, headers: { 'sec-fetch-site': 'same-origin' } });
+    assert.equal(refused.status(), 403);
+  }
   const response = await page.request.post(`${PAGE}/pause`, { headers: { 'sec-fetch-site': 'same-origin' } });
   assert.match(await response.text(), /You need the ALTER_CONFIGS permission on the group/);
   await shows(page, '/deliveries/other', /Permission denied/);
+});
+
+test('the pages of groups and topics name the delivery, and offer no change of its group', async () => {
+  const page = await suite.open();
+  assert.doesNotMatch(await shows(page, '/groups', /weir.delivery.clicks\s+delivery/), /Reset/);
+  for (const view of ['show', 'reset', 'delete', 'delete-offsets']) {
+    await shows(page, `/groups/${view}?id=weir.delivery.clicks`, /belongs to the delivery clicks/);
+    assert.doesNotMatch(await page.locator('main').textContent(), /Reset|Delete/);
+  }
+  await shows(page, '/topics/clicks/delete', /in use.\s+The delivery clicks reads clicks/);
+  await assertAccessible(page, 'topic-in-use');
+  await shows(page, '/topics/clicks.dead-letters/empty', /The delivery clicks writes its dead letters/);
 });
 
 test('the owner pauses, resumes, resends, resets and deletes, and the audit page describes it', async () => {

@@ -46,7 +46,7 @@ install_packages() {
 }
 
 install_all() {
-  install_programs chromium-headless-shell nginx kcat openssl
+  install_programs chromium-headless-shell nginx kcat openssl curl
   install_packages
 }
 

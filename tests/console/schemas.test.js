@@ -38,9 +38,37 @@ test('an empty registry says so, and the form registers only compatible schemas'
   assert.deepEqual(await callRegistry('GET', '/config/bills-value'), { normalize: true, compatibilityLevel: 'BACKWARD' });
 });
 
-test('the form that deletes the topic of the registry names the consequence', async () => {
+test('the topic of the registry is marked, and cannot be deleted or emptied', async () => {
   await register('kept-value', record('Kept', {}));
-  await shows(await suite.open(), '/topics/_schemas/delete', /registry loses all schemas/);
+  const page = await suite.open();
+  await shows(page, '/topics', /_schemas\s+schema registry/);
+  await follow(page, '_schemas');
+  assert.doesNotMatch(await page.locator('.heading').textContent(), /Produce|Empty|Delete/);
+  for (const view of ['delete', 'empty']) {
+    await shows(page, `/topics/_schemas/${view}`, /belongs to the schema registry and contains all schemas.*--force/);
+    assert.equal(await page.locator('main form').count(), 0);
+  }
+});
+
+test('the sample of a schema in each format can be produced', async () => {
+  const json = { type: 'object', required: ['seats'], properties: { seats: { type: 'integer', minimum: 3 } } };
+  const page = await suite.open();
+  for (const [topic, schema, more] of [
+    ['trains', record('Train', { seats: 'long', line: 'string' })],
+    ['ships', 'message Ship { int32 seats = 1; }'],
+    ['buses', json, { schemaType: 'JSON' }],
+  ]) {
+    await createTopic(topic);
+    await register(`${topic}-value`, schema, more);
+    await shows(page, `/schemas/subjects/${topic}-value/sample`, /"seats": \d/);
+    if (more) await assertAccessible(page, 'schema-sample');
+    await follow(page, 'Edit and produce it');
+    assert.match(await submit(page, 'Produce'), /at offset 0[^]*"seats"/);
+  }
+  await page.goto('/topics/trains/produce');
+  await submit(page, 'Fill in a sample', { Key: 'kept' });
+  await assertAccessible(page, 'produce-sample');
+  assert.match(await submit(page, 'Produce'), /at offset 1(?=[^]*kept)[^]*"line"/);
 });
 
 test('a subject shows its versions, differences, references and topic', async () => {

@@ -1,6 +1,7 @@
 //! Deliveries, as a user sees them. Definitions are config resources. The status and trials come from the dispatcher,
 //! which is one of the brokers.
 
+pub mod form;
 mod messages;
 pub mod operations;
 
@@ -14,8 +15,9 @@ use protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest}
 use serde::de::DeserializeOwned;
 
 pub use self::messages::{
-    Changes, ColumnForecast, Counts, Describe, Description, Gap, LastError, Outcome, Preview, Refusal, State,
-    StoppedRecord, TableForecast, TaskDescription, TopicDescription, Trial, Try, is_default, reply,
+    Changes, ColumnForecast, Counts, Describe, Description, Gap, LastError, LastWrite, Outcome, Preview,
+    Rates, Refusal, State, StoppedRecord, TableForecast, TaskDescription, TopicDescription, Trial, Try,
+    is_default, reply,
 };
 use crate::configs::{SET, alterable, set_or_delete};
 use crate::error::check_about;
@@ -61,7 +63,9 @@ pub async fn store(client: &Client, name: &str, version: u64, changes: &Changes)
     let (resource_type, resource_name) = (ResourceType::DELIVERY.0, Str::from(name));
     let resources =
         vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
-    let response = client.call(&IncrementalAlterConfigsRequest { resources, ..Default::default() }).await?;
+    let request =
+        IncrementalAlterConfigsRequest { resources, validate_only: client.is_dry_run, ..Default::default() };
+    let response = client.call(&request).await?;
     for result in &response.responses {
         let what = format!("delivery {name} was not changed");
         let group = format!("group {}", metadata::deliveries::group_of(name));

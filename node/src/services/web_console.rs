@@ -68,7 +68,8 @@ fn serve(
         false => port.address,
     };
     let url = format!("{}://{address}{}/", if has_tls { "https" } else { "http" }, config.base_path);
-    let console = Console::start(host, config, node, external::console_client(host), registry);
+    let forms = delivery::options::forms;
+    let console = Console::start(host, config, node, external::console_client(host), registry, forms);
     port.serve_console(Box::new(move |peer, request| Arc::clone(&console).respond(peer, request)));
     tracing::info!(target: LOG_TARGET, "web console at {url}");
 }

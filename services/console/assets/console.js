@@ -110,7 +110,7 @@ function onInput({ target }) {
 /** @param {Event} event */
 function closeMenus(event) {
   const isEscape = event instanceof KeyboardEvent && event.key === 'Escape';
-  for (const menu of main.querySelectorAll('details.menu[open]')) {
+  for (const menu of document.querySelectorAll('details:is(.menu, .group)[open]')) {
     if (isEscape) menu.querySelector('summary')?.focus();
     if (isEscape || !event.composedPath().includes(menu)) menu.removeAttribute('open');
   }

@@ -1,5 +1,6 @@
 //! Table columns and values that the pages of groups, transactions, mirrors and brokers share.
 
+use admin::ownership::Owner;
 use maud::Render;
 use protocol::access::{Operation, Resource};
 use wire::client::NamedPartition;
@@ -30,6 +31,24 @@ pub(crate) fn topic_link(visit: &Visit, topic: &str) -> Markup {
     let url = visit.url("/topics").segment(topic);
     let may_read = visit.may(Operation::Read, Resource::topic(topic));
     widgets::link(if may_read { url } else { url.segment("partitions") }, topic)
+}
+
+pub(crate) fn group_link(visit: &Visit, group: &str) -> Markup {
+    match visit.may(Operation::Describe, Resource::group(group)) {
+        true => widgets::link(visit.url("/groups/show").with("id", group), group),
+        false => widgets::name(group),
+    }
+}
+
+/// Marks a topic or group in which a service keeps its state.
+pub(crate) fn owner_badge(owner: Option<&Owner>) -> Markup {
+    let label = owner.map(|owner| match owner {
+        Owner::Coordinators => "internal",
+        Owner::Registry => "schema registry",
+        Owner::Firehose(_) => "Firehose",
+        Owner::Delivery(_) => "delivery",
+    });
+    html! { @if let Some(label) = label { " " (widgets::badge(Tone::Neutral, label)) } }
 }
 
 /// A table with a row for each partition. It starts with the columns for the topic and the partition number.

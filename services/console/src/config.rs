@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use admin::registry::RegistryUrl;
 use protocol::config::{Configs, parse_listeners};
 
 pub(crate) const WEAK_CERTIFICATES: &str = "weir.ssl.weak.certificates.enable";
+pub(crate) const REGISTRY_URL: &str = "weir.console.schema.registry.url";
 
 /// `weir.console.remote.access`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub struct ConsoleConfig {
     pub(crate) remote_access: RemoteAccess,
     trusted_proxies: Vec<AddressRange>,
     pub(crate) wait: Duration,
+    /// The servers of an external schema registry. Empty for the built-in one.
+    pub(crate) registry_urls: Vec<RegistryUrl>,
 }
 
 impl ConsoleConfig {
@@ -58,7 +62,11 @@ impl ConsoleConfig {
             AddressRange::parse(&text)
                 .ok_or(format!("weir.console.trusted.proxies: {text:?} is not an IP address or CIDR range"))
         });
+        let urls = server.string(REGISTRY_URL);
+        let urls: Result<_, _> =
+            urls.split(',').filter(|url| !url.trim().is_empty()).map(RegistryUrl::parse).collect();
         Ok(Some(ConsoleConfig {
+            registry_urls: urls.map_err(|why| format!("{REGISTRY_URL}: {why}"))?,
             server: server.clone(),
             properties: properties.clone(),
             base_path: segments.iter().flat_map(|segment| ["/", segment]).collect(),
@@ -136,6 +144,7 @@ pub(crate) mod tests {
             ("base.path", "/a/.."),
             ("cookie.domain", "a; Secure"),
             ("hosts", "a.example:443"),
+            ("schema.registry.url", "http://a.example,b.example:8081"),
             ("trusted.proxies", "proxy.example"),
             ("trusted.proxies", "192.0.2.0/33"),
         ] {

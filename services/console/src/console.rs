@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use admin::deliveries::form::DestinationForm;
 use axum::body::{Body, HttpBody};
 use axum::http::{Extensions, Request, StatusCode};
 use axum::response::Response;
@@ -57,6 +58,7 @@ pub struct Console {
     pub(crate) image: ImageSource,
     pub(crate) http_client: HttpClient,
     pub(crate) registry: Option<BuiltInRegistry>,
+    pub(crate) delivery_forms: fn() -> Vec<DestinationForm>,
     pub(crate) gateway: Gateway,
     pub(crate) links: Arc<Links>,
     pub(crate) lanes: log_in::Lanes,
@@ -76,6 +78,7 @@ impl Console {
         node: NodeAccess,
         http_client: HttpClient,
         registry: Option<BuiltInRegistry>,
+        delivery_forms: fn() -> Vec<DestinationForm>,
     ) -> Arc<Console> {
         let links = Arc::new(Links::new(host, CLIENT_ID, node.bootstrap, node.security));
         let clients = Arc::new(Clients::new(Arc::clone(&links)));
@@ -88,6 +91,7 @@ impl Console {
             image: node.image,
             http_client,
             registry,
+            delivery_forms,
             gateway,
             links,
             lanes: log_in::Lanes::default(),

@@ -26,6 +26,10 @@ pub(crate) fn duration(ms: impl TryInto<i64>) -> String {
     }
 }
 
+pub(crate) fn ago(ms: i64) -> String {
+    if ms < 1000 { "just now".to_owned() } else { format!("{} ago", format_duration(ms)) }
+}
+
 /// A number per second.
 pub(crate) fn rate(rate: f64) -> String {
     if rate > 0.0 && rate < 10.0 {

@@ -2,5 +2,6 @@
 
 pub(crate) mod form;
 pub(crate) mod layout;
+mod menu;
 pub(crate) mod table;
 pub(crate) mod widgets;

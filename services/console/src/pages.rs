@@ -2,15 +2,18 @@
 
 mod access;
 mod audit;
+mod balancer;
 mod brokers;
 mod configurations;
 mod deliveries;
+mod functions;
 mod groups;
 mod messages;
 mod mirrors;
 mod overview;
 mod preferences;
 mod schemas;
+mod streams;
 mod topics;
 mod transactions;
 
@@ -29,6 +32,9 @@ pub(crate) fn routes() -> Vec<Route> {
         groups::routes(),
         mirrors::routes(),
         deliveries::routes(),
+        functions::routes(),
+        streams::routes(),
+        balancer::routes(),
         transactions::routes(),
         preferences::routes(),
     ];

@@ -52,19 +52,21 @@ fn needed(path: &str, kind: ResourceType, is_change: bool) -> &'static [Operatio
     use ResourceType::{Cluster, Group, Topic};
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     let (to_read, to_change): (&[Operation], &[Operation]) = match (kind, &segments[..]) {
-        (_, ["topics" | "brokers", _, "settings", ..] | ["quotas" | "mirrors" | "deliveries", ..]) => {
-            (&[DescribeConfigs], &[AlterConfigs])
-        }
+        (
+            _,
+            ["topics" | "brokers", _, "settings", ..]
+            | ["quotas" | "mirrors" | "deliveries" | "delivery", ..],
+        ) => (&[DescribeConfigs], &[AlterConfigs]),
         (Cluster, ["configurations", ..]) => (&[DescribeConfigs], &[AlterConfigs]),
         (Cluster, ["acls", "check"]) => (&[Describe, DescribeConfigs], &[Alter]),
-        (Cluster, ["brokers", _, "uncordon"]) => (&[Describe], &[AlterConfigs]),
-        (Cluster, ["brokers", "rebalance"] | ["brokers", _, "drain"]) => {
+        (Cluster, ["brokers", _, "uncordon"] | ["balancer", ..]) => (&[Describe], &[AlterConfigs]),
+        (Cluster, ["brokers", "rebalance"] | ["brokers", _, "drain"] | ["topics", _, "replication"]) => {
             (&[Describe, DescribeConfigs], &[Alter, AlterConfigs])
         }
         (Cluster, ["brokers", ..]) => (&[Describe], &[Alter, AlterConfigs]),
         (Cluster, _) | (Topic, ["topics", _, "add-partitions"]) => (&[Describe], &[Alter]),
         (Topic, ["topic", "new"]) => (&[Describe], &[Create]),
-        (Topic, ["brokers", ..]) => (&[DescribeConfigs], &[AlterConfigs]),
+        (Topic, ["brokers", ..] | ["topics", _, "replication"]) => (&[DescribeConfigs], &[AlterConfigs]),
         (Topic, ["topics", _, "delete" | "empty"]) | (Group, ["groups", "delete" | "delete-offsets"]) => {
             (&[Describe], &[Delete])
         }

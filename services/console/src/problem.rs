@@ -103,7 +103,7 @@ fn too_few_brokers(message: &str) -> Option<String> {
 }
 
 /// Turns `1 partition(s)` into `1 partition`, and `2 partition(s)` into `2 partitions`.
-fn with_plurals(message: &str) -> String {
+pub(crate) fn with_plurals(message: &str) -> String {
     let mut parts = message.split("(s)");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -1,6 +1,7 @@
 //! Shows the settings of topics and brokers with their description, value and origin.
 
 pub(crate) mod controls;
+pub(crate) mod edit;
 
 use admin::configs::{self, DEFAULT_CONFIG, DYNAMIC_TOPIC_CONFIG, Entity};
 use protocol::config::{self, Definitions};
@@ -29,26 +30,29 @@ pub(crate) fn table(
     visit: &Visit,
     definitions: &'static Definitions,
     settings: Vec<Setting>,
-    link: impl Fn(&str) -> Option<Url>,
+    link: impl Fn(&Setting) -> Option<Url>,
 ) -> Markup {
     let name = |setting: &Setting| {
         let name = setting.name.as_str();
-        link(name).map_or_else(|| widgets::name(name), |url| widgets::link(url, name))
+        link(setting).map_or_else(|| widgets::name(name), |url| widgets::link(url, name))
     };
     let described = |setting: &Setting| {
         html! { span.muted.explanation { (description(definitions, &setting.name)) } }
     };
-    let shown = |setting: &Setting| match setting.is_sensitive {
-        true => html! { span.muted { "hidden" } },
-        false => value(&setting.name, setting.value.as_deref()),
-    };
     Table::new(visit, "Settings", settings)
         .filter(|setting| &setting.name)
         .column(Column::new("Name", name).sorted(|a, b| a.name.cmp(&b.name)))
-        .column(Column::new("Value", shown))
+        .column(Column::new("Value", current))
         .column(Column::new("Origin", origin).sorted(|a, b| a.config_source.cmp(&b.config_source)))
         .column(Column::new("Description", described))
         .render()
+}
+
+fn current(setting: &Setting) -> Markup {
+    match setting.is_sensitive {
+        true => html! { span.muted { "hidden" } },
+        false => value(&setting.name, setting.value.as_deref()),
+    }
 }
 
 pub(crate) fn description(definitions: &'static Definitions, name: &str) -> Markup {
@@ -63,7 +67,7 @@ pub(crate) fn description(definitions: &'static Definitions, name: &str) -> Mark
 }
 
 /// Turns `[label](target)` into its label, because the targets are files of the manual.
-fn without_links(mut text: &str) -> String {
+pub(crate) fn without_links(mut text: &str) -> String {
     let mut plain = String::new();
     while let Some((before, after)) = text.split_once("](")
         && let (Some((start, label)), Some((_, rest))) = (before.rsplit_once('['), after.split_once(')'))

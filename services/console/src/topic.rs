@@ -1,5 +1,6 @@
 //! The metadata of one topic, with the operations that the user may perform on it.
 
+use admin::ownership::Owner;
 use protocol::access::Operation;
 use protocol::messages::MetadataRequest;
 use protocol::messages::metadata_request::MetadataRequestTopic;
@@ -12,7 +13,7 @@ use crate::prelude::*;
 pub(crate) struct Topic {
     pub(crate) name: Str,
     pub(crate) id: Uuid,
-    pub(crate) is_internal: bool,
+    pub(crate) owner: Option<Owner>,
     /// Sorted by index, and never empty.
     pub(crate) partitions: Vec<MetadataResponsePartition>,
     operations: i32,
@@ -46,7 +47,7 @@ impl Topic {
         Ok(Topic {
             name: name.into(),
             id: found.topic_id,
-            is_internal: found.is_internal,
+            owner: Owner::of_topic(&visit.unfiltered_image(), name),
             partitions: found.partitions,
             operations: found.topic_authorized_operations,
         })
@@ -55,6 +56,11 @@ impl Topic {
     /// Selects the buttons to show. The brokers still authorize each request.
     pub(crate) fn allows(&self, operation: Operation) -> bool {
         self.operations & (1 << operation.code()) != 0
+    }
+
+    /// A message of a user would damage the state in the topics of other services.
+    pub(crate) fn offers_produce(&self) -> bool {
+        matches!(self.owner, None | Some(Owner::Firehose(_))) && self.allows(Operation::Write)
     }
 
     pub(crate) fn require(&self, operation: Operation) -> Result<(), Problem> {

@@ -222,7 +222,8 @@ impl Visit {
     }
 
     /// The node's metadata. It ignores permissions, so a page may use it only for an action that a broker has
-    /// authorized, or to show what needs no permission, such as the addresses for clients.
+    /// authorized, or to show what needs no permission, such as the addresses for clients, or the service that owns a
+    /// topic or group that the user can see.
     pub(crate) fn unfiltered_image(&self) -> Arc<metadata::Image> {
         (self.request().console.image)()
     }

@@ -23,6 +23,11 @@ pub trait Destination: Send {
     /// is still running in another process. The future may be dropped at any time. Each request has a time-out.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>>;
 
+    /// Names an object or commit of the latest `write`, for users.
+    fn written_place(&self) -> Option<String> {
+        None
+    }
+
     /// Takes the path of `write` as far as it can without a lasting change, and reports all rejections.
     fn preview<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
         Box::pin(std::future::ready(Ok(Forecast::default())))
@@ -36,6 +41,17 @@ pub trait Destination: Send {
         _: [&'a [(&Record, &String)]; 2],
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// After a failed `write`: rejects the records of the failed request, so that the next `write` continues after them.
+    /// False if the destination cannot know which records have arrived.
+    fn reject_request(&mut self, _reason: &str) -> bool {
+        false
+    }
+
+    /// It gets each batch with the records as they were before the transform.
+    fn backup(&mut self) -> Option<&mut Box<dyn Destination>> {
+        None
     }
 
     /// Fails with `Failure::Behind` if batches before `next` are lost. The runner calls it while it has no records.

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod error;
+mod form;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ use metadata::deliveries::SECRET_PREFIX;
 
 pub use self::catalog::{has_effect_on_output, reference_page};
 pub use self::error::SettingError;
+pub use self::form::forms;
 pub(crate) use self::setting::settings;
 pub use self::setting::{Choice, Effect, Flag, Form, Kind, Number, Pairs, Seconds, Setting, Table, Text};
 

@@ -187,9 +187,11 @@ class Cluster {
     return run(...this.#command('kcat', args), input);
   }
 
-  // Starts 'weir' or 'kcat' with an open standard input. It ends with the cluster.
-  background(program, args) {
-    this.#clients.push(launch(...this.#command(program, args), { stdio: ['pipe', 'ignore', 'ignore'] }));
+  // Starts 'weir' or 'kcat' with an open standard input. It ends with the cluster. `handler` follows `--`.
+  background(program, args, handler) {
+    const [file, options] = this.#command(program, args);
+    if (handler) options.push('--', ...handler);
+    this.#clients.push(launch(file, options, { stdio: ['pipe', 'ignore', 'ignore'] }));
     return this.#clients.at(-1);
   }
 

@@ -31,17 +31,23 @@ const RESPONSES = {
   '/api/subjects/salaries-value/versions/latest': { ...SALARY, id: 4, version: 1 },
 };
 
-// Returns the settings for the nodes, and the list of the paths that they request.
+// Returns the settings for the nodes, and the list of the paths that they request. The first URL in the settings is
+// that of a server that fails.
 async function startRegistry() {
   const requests = [];
   const server = http.createServer(({ url, headers }, response) => {
+    if (url.startsWith('/broken/')) {
+      response.destroy();
+      return;
+    }
     requests.push(url);
     if (headers.authorization !== `Basic ${btoa(USER_INFO)}`) response.writeHead(401).end();
     else response.writeHead(url in RESPONSES ? 200 : 404).end(JSON.stringify(RESPONSES[url]));
   });
   await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  const origin = `http://127.0.0.1:${server.address().port}`;
   const settings = [
-    `weir.console.schema.registry.url=http://127.0.0.1:${server.address().port}/api/`,
+    `weir.console.schema.registry.url=${origin}/broken, ${origin}/api/`,
     `weir.console.schema.registry.basic.auth.user.info=${USER_INFO}`,
   ];
   return { settings, requests };

@@ -115,6 +115,31 @@ pub struct Description {
     /// What needs attention although the delivery may be running, as sentences.
     #[serde(skip_serializing_if = "is_default")]
     pub problems: Vec<String>,
+    /// None if neither the running tasks nor the dispatcher know of one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_write: Option<LastWrite>,
+    /// Empty in a list of deliveries.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rates: Rates,
+}
+
+/// The latest committed batch that was not rejected completely.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastWrite {
+    pub time_ms: i64,
+    /// Including filtered records, but without dead letters.
+    pub records: u64,
+    /// The latest object, snapshot or table, if the destination names one.
+    pub place: Option<String>,
+}
+
+/// Samples of `Description::records_per_second` since the dispatcher started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rates {
+    pub interval_ms: i64,
+    pub newest_first: Vec<f32>,
 }
 
 /// A rejected record at which its partition waits.
@@ -160,6 +185,11 @@ pub struct Counts {
     pub lost_offsets: u64,
     /// Batches that were written again with other settings or schemas. Their records may appear twice.
     pub changed_batches: u64,
+    /// Those of a function.
+    #[serde(skip_serializing_if = "is_default")]
+    pub calls: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub failed_calls: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -91,12 +91,23 @@ pub(crate) struct Field<'a> {
     label: &'a str,
     hint: Option<String>,
     default: String,
+    placeholder: Option<&'a str>,
     is_required: bool,
+    is_replaced: bool,
 }
 
 impl<'a> Field<'a> {
     pub(crate) fn new(visit: &'a Visit, name: &'a str, label: &'a str) -> Field<'a> {
-        Field { visit, name, label, hint: None, default: String::new(), is_required: false }
+        Field {
+            visit,
+            name,
+            label,
+            hint: None,
+            default: String::new(),
+            placeholder: None,
+            is_required: false,
+            is_replaced: false,
+        }
     }
 
     pub(crate) fn hint(self, hint: impl Display) -> Self {
@@ -105,6 +116,15 @@ impl<'a> Field<'a> {
 
     pub(crate) fn value(self, default: impl Display) -> Self {
         Field { default: default.to_string(), ..self }
+    }
+
+    /// Shows this value, even if the request has another.
+    pub(crate) fn replaced(self, value: impl Display) -> Self {
+        Field { is_replaced: true, ..self.value(value) }
+    }
+
+    pub(crate) fn placeholder(self, placeholder: Option<&'a str>) -> Self {
+        Field { placeholder, ..self }
     }
 
     pub(crate) fn required(self) -> Self {
@@ -124,14 +144,14 @@ impl<'a> Field<'a> {
     pub(crate) fn password(self) -> Markup {
         self.labelled(html! {
             input type="password" name=(self.name) required[self.is_required] autocomplete="new-password"
-                aria-description=[&self.hint];
+                placeholder=[self.placeholder] aria-description=[&self.hint];
         })
     }
 
     pub(crate) fn area(self) -> Markup {
         self.labelled(html! {
             // Browsers drop the first line break of the content.
-            textarea name=(self.name) rows="5" required[self.is_required] spellcheck="false"
+            textarea name=(self.name) rows="5" placeholder=[self.placeholder] required[self.is_required] spellcheck="false"
                 aria-label=(self.label) aria-description=[&self.hint] { "\n" (self.shown()) }
         })
     }
@@ -161,13 +181,14 @@ impl<'a> Field<'a> {
     }
 
     fn shown(&self) -> &str {
-        self.visit.params(self.name).first().copied().unwrap_or(&self.default)
+        self.visit.params(self.name).first().copied().filter(|_| !self.is_replaced).unwrap_or(&self.default)
     }
 
     fn input(&self, mode: Option<&str>) -> Markup {
         self.labelled(html! {
             input name=(self.name) value=(self.shown()) inputmode=[mode] required[self.is_required]
-                autocomplete="off" autocapitalize="off" spellcheck="false" aria-description=[&self.hint];
+                placeholder=[self.placeholder] autocomplete="off" autocapitalize="off" spellcheck="false"
+                aria-description=[&self.hint];
         })
     }
 

@@ -1,46 +1,15 @@
 //! The parts that all pages share: the document's head, the navigation and the footer.
 
 use maud::DOCTYPE;
-use protocol::access::{Operation, Resource, ResourceType};
 use security::console::User;
 
+use super::menu;
 use crate::http::cookies::Cookie;
 use crate::http::incoming::Incoming;
 use crate::prelude::*;
 
 /// The characters of the cluster id that the header shows for a cluster without a name.
 const SHORT_ID_CHARS: usize = 8;
-
-/// The label and path of each entry that the user may open, and the prefixes of the paths that belong to it.
-fn navigation(visit: &Visit) -> impl Iterator<Item = (&'static str, &'static str, &'static [&'static str])> {
-    let sees_cluster = visit.may_on_cluster(Operation::Describe);
-    let sees_settings = visit.may_on_cluster(Operation::DescribeConfigs);
-    let sees_groups = sees_cluster || visit.may_on_any(Operation::Describe, ResourceType::Group);
-    let sees_transactions = visit.may_on_any(Operation::Describe, ResourceType::TransactionalId)
-        || visit.may_on_any(Operation::Read, ResourceType::Topic);
-    let sees_deliveries = visit.may_on_any(Operation::DescribeConfigs, ResourceType::Group);
-    let sees_audit = match visit.settings().string("weir.audit.topic").as_str() {
-        "" => sees_settings,
-        topic => visit.may(Operation::Read, Resource::topic(topic)),
-    };
-    let access = if sees_cluster { "/users" } else { "/quotas" };
-    let entries: [(bool, &str, &str, &[&str]); 11] = [
-        (true, "Overview", "/", &["/problems"]),
-        (true, "Topics", "/topics", &["/topic", "/message"]),
-        (sees_groups, "Groups", "/groups", &["/group"]),
-        (true, "Schemas", "/schemas", &["/schema"]),
-        (sees_transactions, "Transactions", "/transactions", &["/transaction"]),
-        (sees_settings, "Mirrors", "/mirrors", &["/mirror"]),
-        (sees_deliveries, "Deliveries", "/deliveries", &["/deliveries"]),
-        (true, "Brokers", "/brokers", &["/broker"]),
-        (sees_settings, "Configurations", "/configurations", &["/configurations"]),
-        (sees_cluster || sees_settings, "Access", access, &["/user", "/acl", "/quota"]),
-        (sees_audit, "Audit", "/audit", &["/audit"]),
-    ];
-    entries
-        .into_iter()
-        .filter_map(|(is_shown, label, path, prefixes)| is_shown.then_some((label, path, prefixes)))
-}
 
 pub(crate) fn assets() -> Vec<Route> {
     vec![
@@ -49,6 +18,7 @@ pub(crate) fn assets() -> Vec<Route> {
             concat!(
                 include_str!("../../assets/console.css"),
                 include_str!("../../assets/chart.css"),
+                include_str!("../../assets/deliveries.css"),
                 include_str!("../../assets/messages.css"),
                 include_str!("../../assets/schemas.css")
             ),
@@ -94,12 +64,7 @@ pub(crate) fn frame(visit: &Visit, is_refreshing: bool, content: Markup) -> Mark
             button.unfold type="button" popovertarget="navigation" { "Menu" }
             // Only narrow screens fold it.
             div id="navigation" popover {
-                nav aria-label="Main" {
-                    @for (label, path, prefixes) in navigation(visit) {
-                        @let is_current = request.path == path || prefixes.iter().any(|it| request.path.starts_with(it));
-                        a href=(visit.url(path)) aria-current=[is_current.then_some("true")] { (label) }
-                    }
-                }
+                (menu::render(visit))
                 div.account { (account(visit)) }
             }
         }
@@ -119,7 +84,8 @@ pub(crate) fn cluster_name(visit: &Visit) -> Option<String> {
 
 /// The name of the cluster, and an address to which its clients connect.
 fn cluster(visit: &Visit) -> Markup {
-    let (image, id) = (visit.unfiltered_image(), &visit.request().console.cluster_id);
+    let image = visit.unfiltered_image();
+    let id = &visit.request().console.cluster_id;
     let name = cluster_name(visit)
         .unwrap_or_else(|| format!("Cluster {}", id.chars().take(SHORT_ID_CHARS).collect::<String>()));
     let internal = visit.settings().opt_string("inter.broker.listener.name").unwrap_or_default();

@@ -73,8 +73,7 @@ impl Encoding {
             }
             (Format::Registered(format, id), _) => {
                 let name = decoded.type_name.clone().filter(|_| format == schemas::Format::Protobuf);
-                let indented = || json::indented(&content).map(|(space, token)| space + token.text).collect();
-                let text = if part == Part::Key { content.to_string() } else { indented() };
+                let text = if part == Part::Key { content.to_string() } else { json::pretty(&content) };
                 (Encoding::Schema(id, name), text)
             }
             (Format::Converted(_), _) if bytes.len() == size_of::<i32>() => (Encoding::Int32, content.into()),
@@ -166,7 +165,8 @@ mod tests {
         ] {
             for part in Part::BOTH {
                 let stored = record(part, digits, header);
-                let (bytes, mut headers) = (part.of(&stored).unwrap(), stored.headers.clone());
+                let bytes = part.of(&stored).unwrap();
+                let mut headers = stored.headers.clone();
                 let (encoding, text) = Encoding::of_stored(part, bytes, &decoder.decode(&stored, part));
                 assert_eq!(Encoding::parse(&encoding.to_string()).as_ref(), Ok(&encoding));
                 let again = encoding

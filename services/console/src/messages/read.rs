@@ -21,6 +21,8 @@ use crate::workers;
 pub(crate) enum Start {
     Newest,
     Offset(i64),
+    /// This many offsets before the end of each partition.
+    Last(i64),
     Time(i64),
     /// Reads the newest of the messages that arrived after the cursor, and skips the rest.
     Tail,
@@ -30,7 +32,7 @@ impl Start {
     pub(crate) fn direction(self) -> Direction {
         match self {
             Start::Newest | Start::Tail => Direction::NewestFirst,
-            Start::Offset(_) | Start::Time(_) => Direction::OldestFirst,
+            Start::Offset(_) | Start::Last(_) | Start::Time(_) => Direction::OldestFirst,
         }
     }
 }
@@ -57,7 +59,8 @@ pub(crate) struct Query {
 impl Query {
     /// All messages of these partitions, in detected formats.
     pub(crate) fn new(start: Start, partitions: Vec<i32>, limits: Limits) -> Query {
-        let (cursor, filter) = (Cursor::default(), Filter::default());
+        let cursor = Cursor::default();
+        let filter = Filter::default();
         Query { start, until: None, choices: [Choice::Detect; 2], partitions, cursor, filter, limits }
     }
 }
@@ -103,7 +106,8 @@ pub(crate) async fn step<T: Send + 'static>(
             }
         }
     }
-    let (mut cursor, unread_before) = (query.cursor.clone(), scan.unread());
+    let mut cursor = query.cursor.clone();
+    let unread_before = scan.unread();
     cursor.0.extend(scan.positions());
     let scan = feed(source, query, scan).await?;
     if query.start != Start::Tail {
@@ -149,6 +153,7 @@ async fn ranges(source: Source<'_>, query: &Query) -> ByPartition<Range<i64>> {
         let position = match (query.cursor.0.get(partition), query.start) {
             (Some(&offset), _) | (None, Start::Offset(offset)) => offset,
             (None, Start::Newest | Start::Tail) => end,
+            (None, Start::Last(count)) => end - count,
             (None, Start::Time(_)) => {
                 Some(at_time[partition].clone()?).filter(|offset| *offset >= 0).unwrap_or(end)
             }

@@ -58,13 +58,18 @@ pub(crate) fn of(visit: &Visit) -> Option<RegistryClient> {
     client(visit, false)
 }
 
+pub(crate) fn is_external(visit: &Visit) -> bool {
+    !visit.request().console.config.registry_urls.is_empty()
+}
+
 fn client(visit: &Visit, uses_cache: bool) -> Option<RegistryClient> {
-    if !visit.settings().string(external::URL).is_empty() {
+    if is_external(visit) {
         let external = External { visit: visit.clone(), uses_cache };
         return Some(RegistryClient::local(move |request| external.clone().send(request).map(to_response)));
     }
     let console = Arc::clone(&visit.request().console);
-    let (user, address) = (visit.user().clone(), visit.address());
+    let user = visit.user().clone();
+    let address = visit.address();
     console.registry.as_ref().filter(|registry| (registry.is_in_use)())?;
     Some(RegistryClient::local(move |request: Request<Bytes>| {
         (console.registry.as_ref().expect("it was checked above").call)(user.clone(), address, request)
@@ -82,11 +87,14 @@ fn to_response(reply: Result<(StatusCode, Bytes), String>) -> Response<Bytes> {
 /// The schemas for one request. The result blocks, so only jobs of `workers::run` may call it.
 pub(crate) fn schemas(visit: &Visit, topic: &str) -> Box<Schemas> {
     let subjects = Part::BOTH.map(|part| part.subject(topic));
-    let (visit, runtime) = (visit.clone(), Handle::current());
-    let (mut lookups_left, mut wait_left) = (LOOKUPS_PER_PAGE_MAX, visit.request().wait());
+    let visit = visit.clone();
+    let runtime = Handle::current();
+    let mut lookups_left = LOOKUPS_PER_PAGE_MAX;
+    let mut wait_left = visit.request().wait();
     let mut known = Part::BOTH.map(|_| BTreeMap::<SchemaId, Found>::new());
     Box::new(move |part: Part, id, evidence: Evidence| {
-        let (known, subject) = (&mut known[part as usize], &subjects[part as usize]);
+        let known = &mut known[part as usize];
+        let subject = &subjects[part as usize];
         if let Some(found) = known.get(&id) {
             return found.clone();
         }
@@ -103,7 +111,9 @@ pub(crate) fn schemas(visit: &Visit, topic: &str) -> Box<Schemas> {
 /// The lookup starts immediately, and continues if the future is dropped. Each context of a registry has its own ids,
 /// and `subject` selects the context.
 pub(crate) fn load(visit: &Visit, id: SchemaId, subject: &str) -> impl Future<Output = Found> + use<> {
-    let (host, visit, subject) = (visit.host(), visit.clone(), subject.to_owned());
+    let host = visit.host();
+    let visit = visit.clone();
+    let subject = subject.to_owned();
     let lookup = async move {
         let lookups = visit.shared::<Lookups>();
         let _permit = lookups.running.try_acquire().map_err(|_| TIMED_OUT)?;
@@ -129,6 +139,18 @@ pub(crate) async fn latest(
     Ok(Some((id, found.version, load(visit, id, subject).await?)))
 }
 
+/// A valid message as JSON. `message` is the name of a Protobuf message.
+pub(crate) async fn sample(
+    visit: &Visit,
+    id: SchemaId,
+    subject: &str,
+    message: Option<String>,
+) -> Result<String, Problem> {
+    let schema = load(visit, id, subject).await?;
+    let sample = workers::run(visit, move || schema.sample(message.as_deref())).await?;
+    sample.map_err(|why| Problem::invalid(format!("Cannot make a sample for {subject}: {why}.")))
+}
+
 impl Lookups {
     async fn load(&self, visit: &Visit, id: SchemaId, subject: &str) -> Found {
         let loaded =
@@ -145,7 +167,8 @@ impl Lookups {
         }
         let (schema, loaded) =
             workers::run_urgent(visit, move || (loaded.parse(Origin::Stored), loaded)).await?;
-        let (schema, mut parsed) = (Arc::new(schema.map_err(|error| error.to_string())?), lock());
+        let schema = Arc::new(schema.map_err(|error| error.to_string())?);
+        let mut parsed = lock();
         if parsed.len() >= CACHED_MAX {
             parsed.pop_front();
         }

@@ -4,6 +4,7 @@ mod detail;
 mod execute;
 mod moves;
 mod plan;
+mod replication;
 
 use std::collections::BTreeMap;
 
@@ -110,10 +111,13 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/brokers/rebalance", execute::start).with_large_form(),
         Route::get("/brokers/{broker}", detail::show),
         Route::get("/brokers/{broker}/settings", detail::settings),
+        Route::form("/brokers/{broker}/settings/{setting}", detail::edit_setting),
         Route::get("/brokers/{broker}/drain", plan::show),
         Route::post("/brokers/{broker}/drain", execute::start).with_large_form(),
         Route::post("/brokers/{broker}/uncordon", uncordon),
         Route::post("/brokers/cancel", moves::cancel),
+        Route::get("/topics/{topic}/replication", replication::show),
+        Route::post("/topics/{topic}/replication", execute::start).with_large_form(),
     ]
 }
 
@@ -137,13 +141,14 @@ impl Brokers {
             Controllers::read(visit),
             History::read(client, queries),
         );
-        let (has_dirs, mut dirs) = (dirs.is_some(), dirs.unwrap_or_default());
+        let has_dirs = dirs.is_some();
+        let mut dirs = dirs.unwrap_or_default();
         let image = visit.unfiltered_image();
         let row = |(id, broker): (i32, BrokerState)| {
             let share = state.as_ref().map(|state| cluster_state::share(state, id));
             let listeners = image.cluster.broker(id).map_or(&[][..], |registered| &registered.listeners);
-            let (addresses, dirs) =
-                (client_addresses(listeners, &broker), dirs.remove(&id).unwrap_or_default());
+            let addresses = client_addresses(listeners, &broker);
+            let dirs = dirs.remove(&id).unwrap_or_default();
             let version = history.version(id).map(str::to_owned);
             Row { id, broker, addresses, share, is_silent: has_dirs && dirs.is_empty(), dirs, version }
         };
@@ -230,7 +235,8 @@ fn table(visit: &Visit, rows: Vec<Row>, controllers: Option<&Controllers>, may_p
 }
 
 fn disk(dir: &DescribeLogDirsResult) -> Markup {
-    let (used, state) = (dir.total_bytes - dir.usable_bytes, log_dirs::state(dir));
+    let used = dir.total_bytes - dir.usable_bytes;
+    let state = log_dirs::state(dir);
     html! {
         @if dir.total_bytes > 0 {
             div.nowrap {

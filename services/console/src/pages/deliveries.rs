@@ -1,20 +1,32 @@
 //! The list of deliveries, and the status of one delivery.
 
 mod changes;
+mod draft;
+mod editor;
+mod letters;
+mod preview;
 
 use admin::deliveries::{
-    self, Description, Gap, State, StoppedRecord, TaskDescription, TopicDescription, operations,
+    self, Description, Gap, LastError, State, StoppedRecord, TaskDescription, TopicDescription, operations,
 };
 use metadata::deliveries::{Delivery, RESEND, TO, TOPIC, group_of};
-use protocol::access::{Operation, Resource};
+use protocol::access::{Operation, Resource, ResourceType};
 
-use crate::cells::{names, numbers, topic_link};
+use crate::cells::{group_link, names, numbers, optional, topic_link};
+use crate::chart::{self, Line, Unit};
+use crate::page::Page;
 use crate::prelude::*;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/deliveries", list),
         Route::get("/deliveries/{name}", show),
+        // A delivery can have the name "new".
+        Route::get("/delivery/new", editor::choose),
+        Route::form("/delivery/new/{kind}", editor::create),
+        Route::form("/deliveries/{name}/edit", editor::edit),
+        Route::script(editor::SCRIPT, include_str!("../../assets/deliveries.js")),
+        Route::form("/deliveries/{name}/dead-letters", letters::show),
         Route::post("/deliveries/{name}/pause", changes::pause),
         Route::post("/deliveries/{name}/resume", changes::resume),
         Route::form("/deliveries/{name}/resend", changes::resend),
@@ -26,7 +38,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-fn url(visit: &Visit, name: &str) -> Url {
+pub(super) fn url(visit: &Visit, name: &str) -> Url {
     visit.url("/deliveries").segment(name)
 }
 
@@ -34,8 +46,12 @@ pub(super) fn link(visit: &Visit, delivery: &Description) -> Markup {
     widgets::link(url(visit, &delivery.name), &delivery.name)
 }
 
-fn may(visit: &Visit, operation: Operation, name: &str) -> bool {
+pub(super) fn may(visit: &Visit, operation: Operation, name: &str) -> bool {
     visit.may(operation, Resource::group(&group_of(name)))
+}
+
+pub(super) fn may_create(visit: &Visit) -> bool {
+    visit.may_on_any(Operation::AlterConfigs, ResourceType::Group)
 }
 
 /// None if the dispatcher does not respond in time. It sends no request unless the user may see a delivery.
@@ -47,7 +63,7 @@ pub(super) async fn all(visit: &Visit) -> Option<Vec<Description>> {
     visit.part("Deliveries", deliveries::list(visit.client())).await
 }
 
-fn tone(state: State) -> Tone {
+pub(super) fn tone(state: State) -> Tone {
     match state {
         State::Running => Tone::Good,
         State::Starting => Tone::Neutral,
@@ -56,7 +72,7 @@ fn tone(state: State) -> Tone {
     }
 }
 
-fn state_badge(state: State) -> Markup {
+pub(super) fn state_badge(state: State) -> Markup {
     widgets::badge(tone(state), state.name())
 }
 
@@ -88,8 +104,15 @@ fn behind(delivery: &Description) -> Markup {
     }
 }
 
+fn last_write_age(visit: &Visit, delivery: &Description) -> Markup {
+    let age_ms = delivery.last_write.as_ref().map(|write| visit.now_ms().saturating_sub(write.time_ms));
+    optional(age_ms.map(format::ago))
+}
+
 async fn list(visit: Visit) -> Outcome {
-    let page = visit.page("Deliveries").refreshing();
+    let page = visit.page("Deliveries").refreshing().actions(html! {
+        @if may_create(&visit) { a.button.primary href=(visit.url("/delivery/new")) { "Create delivery" } }
+    });
     let Some(rows) = all(&visit).await else {
         return page.body(widgets::empty("The status of deliveries is not available."));
     };
@@ -104,26 +127,31 @@ async fn list(visit: Visit) -> Outcome {
         .column(state.sorted(|a, b| a.state.cmp(&b.state)))
         .column(Column::new("Topic", |row: &Description| source(&visit, row)).secondary())
         .column(names("Destination", |row: &Description| row.setting(TO)).secondary())
-.column(names("Owner", |row: &Description| row.owner.as_str()).secondary())
+        .column(names("Owner", |row: &Description| row.owner.as_str()).secondary())
         .column(Column::number("Behind", behind).sorted(move |a, b| age(a).cmp(&age(b))))
         .column(rate.sorted(|a, b| a.records_per_second.total_cmp(&b.records_per_second)))
+        .column(Column::number("Last write", |row: &Description| last_write_age(&visit, row)).secondary())
         .column(numbers("Dead letters", format::count, letters))
-        .empty(widgets::sentence(
-            "No deliveries. `weir delivery create` writes a topic to an object store, a table, an index or an endpoint.",
-        ));
+        .empty(
+            "No deliveries. A delivery writes a topic to an object store, a table, an index or an endpoint.",
+        );
     page.body(table.render())
 }
 
-async fn show(visit: Visit) -> Outcome {
-    let name = visit.param("name");
-    let delivery = operations::describe(visit.client(), name).await?;
-    let action = |view: &str| url(&visit, name).segment(view);
-    let mut page = visit.page(name).crumb("Deliveries", visit.url("/deliveries")).refreshing();
-    if may(&visit, Operation::AlterConfigs, name) {
+/// A page with the tabs of a delivery, and buttons for the changes that the user may make.
+fn tabbed_page<'a>(visit: &'a Visit, delivery: &Description) -> Page<'a> {
+    let name = &delivery.name;
+    let action = |view: &str| url(visit, name).segment(view);
+    let mut page = visit.page(name).crumb("Deliveries", visit.url("/deliveries"));
+    if visit.may(Operation::Read, Resource::topic(&delivery.dead_letter_topic())) {
+        page = page.tab("Status", url(visit, name)).tab("Dead letters", action("dead-letters"));
+    }
+    if may(visit, Operation::AlterConfigs, name) {
         let button = |view, label: &str| form::post(action(view), html! { button { (label) } });
         page = page.actions(html! {
             @if delivery.pending.as_deref() == Some(RESEND) { (button("cancel-resend", "Cancel resend")) }
             @if delivery.is_paused() { (button("resume", "Resume")) } @else { (button("pause", "Pause")) }
+            (widgets::button(action("edit"), "Edit"))
         });
         for (label, view) in [
             ("Resend dead letters", "resend"),
@@ -134,11 +162,17 @@ async fn show(visit: Visit) -> Outcome {
             page = page.menu_item(label, action(view));
         }
     }
-    page.body(html! {
+    page
+}
+
+async fn show(visit: Visit) -> Outcome {
+    let delivery = operations::describe(visit.client(), visit.param("name")).await?;
+    tabbed_page(&visit, &delivery).refreshing().body(html! {
         (notes(&delivery))
-        (totals(&delivery))
+        (totals(&visit, &delivery))
         (facts(&visit, &delivery))
         @if !delivery.stopped_records.is_empty() { (widgets::section("Rejected messages", stopped(&visit, &delivery))) }
+        (rate_chart(&visit, &delivery))
         (widgets::section("Tasks", tasks(&visit, &delivery)))
         @if !delivery.topics.is_empty() { (widgets::section("Topics", topics(&visit, &delivery))) }
         @if !delivery.gaps.is_empty() { (widgets::section("Gaps", gaps(&visit, &delivery))) }
@@ -165,39 +199,59 @@ fn notes(delivery: &Description) -> Markup {
     }
 }
 
-fn totals(delivery: &Description) -> Markup {
+/// Empty if the dispatcher has an earlier release.
+fn rate_chart(visit: &Visit, delivery: &Description) -> Markup {
+    let earlier = delivery.rates.newest_first.iter().copied().map(f64::from);
+    let line = Line {
+        label: "Messages".to_owned(),
+        interval_ms: delivery.rates.interval_ms,
+        newest_first: std::iter::once(delivery.records_per_second).chain(earlier).collect(),
+        ..Line::default()
+    };
+    html! {
+        @if line.interval_ms > 0 { (chart::ranges(visit)) (chart::render(visit, "Rate", Unit::RecordsPerSecond, &[line])) }
+    }
+}
+
+fn totals(visit: &Visit, delivery: &Description) -> Markup {
+    let written = match &delivery.last_write {
+        Some(write) => format::counted(write.records, "message"),
+        None => "none reported yet".to_owned(),
+    };
     let tasks = format::counted(delivery.tasks.len(), "task");
     html! {
         div.stats {
             (widgets::stat("State", state_badge(delivery.state), tasks))
             (widgets::stat("Behind", behind(delivery), "oldest undelivered message"))
             (widgets::stat("Rate", format::rate(delivery.records_per_second), "messages"))
+            (widgets::stat("Last write", last_write_age(visit, delivery), written))
             (widgets::stat("Messages", format::count(delivery.counts.records), "since the tasks started"))
             (widgets::stat("Dead letters", format::count(delivery.waiting_dead_letters), "waiting"))
         }
     }
 }
 
-fn facts(visit: &Visit, delivery: &Description) -> Markup {
-    let group = group_of(&delivery.name);
-    let group = match visit.may(Operation::Describe, Resource::group(&group)) {
-        true => widgets::link(visit.url("/groups/show").with("id", &group), &group),
-        false => widgets::name(&group),
-    };
-    let last_error = match &delivery.last_error {
+pub(super) fn last_error(error: Option<&LastError>) -> Markup {
+    match error {
         Some(error) => html! {
-            (widgets::sentence(&error.message)) " " span.muted.nowrap { "(" (format::duration(error.age_ms)) " ago)" }
+            (widgets::sentence(&error.message)) " " span.muted.nowrap { "(" (format::ago(error.age_ms)) ")" }
         },
         None => html! { span.muted { "none" } },
-    };
-    widgets::facts([
+    }
+}
+
+fn facts(visit: &Visit, delivery: &Description) -> Markup {
+    let mut facts = vec![
         ("Topic", source(visit, delivery)),
         ("Destination", widgets::name(delivery.setting(TO))),
         ("Owner", widgets::name(&delivery.owner)),
-        ("Group", group),
+        ("Group", group_link(visit, &group_of(&delivery.name))),
         ("Dead-letter topic", topic_link(visit, &delivery.dead_letter_topic())),
-        ("Last error", last_error),
-    ])
+        ("Last error", last_error(delivery.last_error.as_ref())),
+    ];
+    let place = delivery.last_write.as_ref().and_then(|write| write.place.as_deref());
+    facts.extend(place.map(|place| ("Last written to", html! { code { (widgets::name(place)) } })));
+    widgets::facts(facts)
 }
 
 fn tasks(visit: &Visit, delivery: &Description) -> Markup {
@@ -257,9 +311,8 @@ fn settings(visit: &Visit, delivery: &Description) -> Markup {
     let plain = delivery.definition().into_iter().map(|(name, value)| (name, Some(value)));
     let secrets = delivery.secrets.iter().map(|name| (name.as_str(), None));
     let value = |row: &Row<'_>| row.1.map_or_else(|| html! { span.muted { "hidden" } }, widgets::name);
-    let table = Table::new(visit, "Settings", plain.chain(secrets))
+    Table::new(visit, "Settings", plain.chain(secrets))
         .column(Column::new("Name", |row: &Row<'_>| widgets::name(row.0)))
-        .column(Column::new("Value", value));
-    let hint = format!("`weir delivery alter {}` changes the settings.", delivery.name);
-    html! { (table.render()) p.muted { (widgets::sentence(&hint)) } }
+        .column(Column::new("Value", value))
+        .render()
 }

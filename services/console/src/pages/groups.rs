@@ -11,8 +11,10 @@ mod topology;
 
 use admin::groups::GroupType;
 use admin::groups::describe::{self, Described};
+use admin::ownership::Owner;
 use protocol::access::{Operation, Resource};
 
+use super::deliveries;
 use crate::page::Page;
 use crate::prelude::*;
 pub(super) use list::of_topic;
@@ -56,10 +58,10 @@ fn page<'a>(visit: &'a Visit, group: &Described) -> Page<'a> {
         GroupType::Share => page.tab("In flight", view("in-flight")),
         GroupType::Classic | GroupType::Consumer => page,
     };
-    if may(visit, Operation::Read, &group.name) {
+    if may_change(visit, Operation::Read, &group.name) {
         page = page.tab("Reset offsets", view("reset"));
     }
-    if may(visit, Operation::Delete, &group.name) {
+    if may_change(visit, Operation::Delete, &group.name) {
         page = page
             .menu_item("Delete offsets of a topic", view("delete-offsets"))
             .menu_item("Delete", view("delete"));
@@ -70,8 +72,22 @@ fn page<'a>(visit: &'a Visit, group: &Described) -> Page<'a> {
     })
 }
 
-fn may(visit: &Visit, operation: Operation, group: &str) -> bool {
-    visit.may(operation, Resource::group(group))
+fn owner(visit: &Visit, group: &str) -> Option<Owner> {
+    Owner::of_group(&visit.unfiltered_image(), group)
+}
+
+fn may_change(visit: &Visit, operation: Operation, group: &str) -> bool {
+    owner(visit, group).is_none() && visit.may(operation, Resource::group(group))
+}
+
+/// For the group of a delivery, it replaces the forms.
+fn owner_note(visit: &Visit, group: &Described) -> Option<Markup> {
+    let Some(Owner::Delivery(name)) = owner(visit, &group.name) else { return None };
+    let text = html! {
+        "This group belongs to the delivery " (widgets::link(deliveries::url(visit, &name), &name))
+        ", and needs no members. Only a reset or deletion of the delivery changes it."
+    };
+    Some(widgets::note(Tone::Neutral, text))
 }
 
 /// Replaces the form for a change that only a group without members allows.

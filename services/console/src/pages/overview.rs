@@ -2,6 +2,7 @@
 
 mod advice;
 mod findings;
+mod tiles;
 
 use protocol::history::{Measure, ProblemKind};
 use protocol::messages::describe_cluster_response::Problem as Report;
@@ -24,18 +25,23 @@ const COUNTED: [Measure; 4] =
 const FORECAST_HOURS_MAX: f64 = 365.0 * 24.0;
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/", show), Route::get("/problems", problems)]
+    vec![
+        Route::get("/", show),
+        Route::get("/problems", problems),
+        Route::get(tiles::PATH, tiles::of_services),
+    ]
 }
 
 async fn show(visit: Visit) -> Outcome {
     let charted = CHARTED.map(|measure| Query::whole(measure, ""));
     let queries = [&charted[..], &COUNTED.map(Query::latest), &[Query::Problems]].concat();
     let client = visit.client();
-    let (history, brokers, quorum, deliveries) = tokio::join!(
+    let (history, brokers, quorum, deliveries, balancer) = tokio::join!(
         History::read(client, &queries),
         visit.part("Brokers", admin::cluster_state::brokers(client)),
         visit.part("Controllers", findings::absent_voters(client)),
         super::deliveries::all(&visit),
+        super::balancer::status(&visit),
     );
     for why in &history.missing {
         visit.missing("Charts and problems", why);
@@ -48,6 +54,7 @@ async fn show(visit: Visit) -> Outcome {
         down: brokers.iter().flatten().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| *id).collect(),
         absent_voters: quorum.unwrap_or_default(),
         deliveries: deliveries.unwrap_or_default(),
+        balancer,
         empty_groups: findings::empty_groups(&visit, &history).await,
     };
     let found = findings::collect(&visit, &evidence);
@@ -64,6 +71,8 @@ async fn show(visit: Visit) -> Outcome {
                 (widgets::stat("Groups", Unit::Records.format(total(Measure::Groups)), "of all types"))
                 (widgets::stat("Messages", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
             }
+            (tiles::of_deliveries(&visit, &evidence.deliveries))
+            div.tiles id="summary" data-source=(visit.url(tiles::PATH)) data-keep {}
         }
         @for finding in &found { (finding.render()) }
         @if sees_cluster {

@@ -8,10 +8,9 @@ mod text;
 use admin::registry::{RegistryClient, RegistryError};
 use axum::http::StatusCode;
 
+use crate::messages::registry::is_external;
 use crate::page::Page;
 use crate::prelude::*;
-
-const EXTERNAL_URL: &str = "weir.console.schema.registry.url";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -20,6 +19,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/schemas/ids/{id}", subject::by_id),
         Route::get("/schemas/subjects/{subject}", subject::show),
         Route::get("/schemas/subjects/{subject}/differences", subject::differences),
+        Route::get("/schemas/subjects/{subject}/sample", subject::sample),
         Route::get("/schemas/register", changes::register),
         Route::post("/schemas/register", changes::register).with_large_form(),
         Route::get("/schemas/subjects/{subject}/register", changes::register),
@@ -34,11 +34,6 @@ fn registry(visit: &Visit) -> Result<RegistryClient, Problem> {
     crate::messages::registry::of(visit).ok_or_else(|| {
         Problem::not_found("This cluster has no schema registry. Set `weir.registry.address` to start one.")
     })
-}
-
-/// The console only reads an external registry.
-fn is_external(visit: &Visit) -> bool {
-    !visit.settings().string(EXTERNAL_URL).is_empty()
 }
 
 fn page(visit: &Visit, title: impl std::fmt::Display) -> Page<'_> {

@@ -7,11 +7,14 @@ mod partitions;
 mod settings;
 mod summary;
 
+use admin::ownership;
 use protocol::access::Operation;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 
+use crate::cells::owner_badge;
 use crate::page::Page;
 use crate::prelude::*;
+use crate::problem::capitalized;
 use crate::topic::Topic;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -34,12 +37,19 @@ pub(crate) fn routes() -> Vec<Route> {
 /// A page with the tabs of a topic, and buttons for the changes that the user may make.
 pub(super) fn tabbed_page<'a>(visit: &'a Visit, topic: &Topic) -> Page<'a> {
     let url = |page| topic.url(visit).segment(page);
-    let may_change = |operation| !topic.is_internal && topic.allows(operation);
+    let may_change = |operation| topic.owner.is_none() && topic.allows(operation);
     let mut page = visit.page(&topic.name).crumb("Topics", visit.url("/topics")).summary(url("summary"));
-    if may_change(Operation::Write) {
-        // Phones show only the first word.
-        let label = html! { span { "Produce" span.optional { " a message" } } };
-        page = page.actions(widgets::button(url("produce"), label));
+    // Phones show only the first word.
+    let label = html! { span { "Produce" span.optional { " a message" } } };
+    page = page.actions(html! {
+        (owner_badge(topic.owner.as_ref()))
+        @if topic.offers_produce() { (widgets::button(url("produce"), label)) }
+    });
+    if may_change(Operation::Read) && super::deliveries::may_create(visit) {
+        page = page.menu_item("Create a delivery", visit.url("/delivery/new").with("topic", &topic.name));
+    }
+    if visit.may_on_cluster(Operation::Alter) {
+        page = page.menu_item("Change replication factor", url("replication"));
     }
     for (operation, label, path) in [
         (Operation::Alter, "Add partitions", "add-partitions"),
@@ -67,6 +77,26 @@ async fn consumers(visit: Visit) -> Outcome {
 
 pub(super) fn sub_page<'a>(visit: &'a Visit, topic: &Topic, title: &str) -> Page<'a> {
     visit.page(title).crumb("Topics", visit.url("/topics")).crumb(&topic.name, topic.url(visit))
+}
+
+/// For the question before a loss of messages: fails if a service owns the topic, and otherwise names those that use it.
+/// `command` is the subcommand that can override the protection.
+async fn uses(visit: &Visit, topic: &Topic, command: &str) -> Result<Markup, Problem> {
+    if let Some(owner) = &topic.owner {
+        return Err(Problem::invalid(format!("{}.", owner.topic_refusal(&topic.name, command))));
+    }
+    let names = [topic.name.to_string()];
+    let found = visit.part("The uses of the topic", ownership::read(visit.client(), &names)).await;
+    let notes = found.unwrap_or_default().notes(&topic.name);
+    let sentence = |note: &str| if note.starts_with("the ") { capitalized(note) } else { note.to_owned() };
+    Ok(html! {
+        @if !notes.is_empty() {
+            div.note.warning {
+                strong { "This topic is in use." }
+                ul { @for note in &notes { li { (widgets::text(&sentence(note))) "." } } }
+            }
+        }
+    })
 }
 
 /// The state of a partition, or of the worst partition of a topic.

@@ -1,6 +1,6 @@
-//! The form fields for the value of a topic setting: an amount with a unit, a list of the valid values, or a text.
+//! The form fields for the value of a setting: an amount with a unit, a list of the valid values, or a text.
 
-use protocol::config::{self, Check, Type};
+use protocol::config::{self, Check, Definition, Type};
 
 use crate::html::form::Field;
 use crate::prelude::*;
@@ -31,6 +31,11 @@ pub(crate) const CLEANUP_POLICIES: [(&str, &str); 3] = [
     ("compact,delete", "Compact, and delete old messages"),
 ];
 
+/// A name that topics and brokers share has the same values for both.
+fn definition(setting: &str) -> Option<&'static Definition> {
+    config::topic().get(setting).or_else(|| config::server().get(setting))
+}
+
 fn units(setting: &str) -> Option<Units> {
     match setting.rsplit('.').next() {
         Some("ms") => Some(TIMES),
@@ -41,8 +46,8 @@ fn units(setting: &str) -> Option<Units> {
 
 /// The values with a meaning of their own. They appear in the list of units, after an equals sign.
 fn special_values(setting: &str) -> &'static [(&'static str, &'static str)] {
-    let default = config::topic().get(setting).map(|definition| definition.default);
-    match setting {
+    let default = definition(setting).map(|definition| definition.default);
+    match setting.trim_start_matches("log.") {
         "retention.ms" | "retention.bytes" => &[("=-1", "no limit")],
         "local.retention.ms" | "local.retention.bytes" => &[("=-1", "no limit"), ("=-2", "as the retention")],
         _ if default == Some(config::Default::Text("9223372036854775807")) => {
@@ -55,7 +60,7 @@ fn special_values(setting: &str) -> &'static [(&'static str, &'static str)] {
 /// The fields `value` and, for a time or size, `unit`.
 pub(crate) fn fields(visit: &Visit, setting: &str, label: &str, current: &str) -> Markup {
     let field = Field::new(visit, "value", label).value(current);
-    let definition = config::topic().get(setting).map(|definition| (definition.kind, definition.check));
+    let definition = definition(setting).map(|definition| (definition.kind, definition.check));
     let mut options: Vec<(&str, &str)> = match definition {
         _ if units(setting).is_some() => return amount_fields(visit, setting, label, current),
         _ if setting == "cleanup.policy" => CLEANUP_POLICIES.to_vec(),
@@ -76,7 +81,8 @@ pub(crate) fn fields(visit: &Visit, setting: &str, label: &str, current: &str) -
 
 /// Shows the value in the largest unit that keeps it exact.
 fn amount_fields(visit: &Visit, setting: &str, label: &str, current: &str) -> Markup {
-    let (units, special) = (units(setting).unwrap_or(TIMES), special_values(setting));
+    let units = units(setting).unwrap_or(TIMES);
+    let special = special_values(setting);
     let (amount, unit) =
         match (special.iter().find(|(value, _)| value[1..] == *current), current.parse::<i64>()) {
             (Some((value, _)), _) => (String::new(), *value),
@@ -105,39 +111,27 @@ pub(crate) fn submitted(visit: &Visit, setting: &str) -> Result<String, Problem>
 
 /// A unit in the text, as in `30d`, replaces the selected one.
 pub(crate) fn parse(setting: &str, text: &str, selected: &str) -> Result<String, String> {
-    let Some(units) = units(setting) else { return Ok(text.to_owned()) };
+    let Some(units) = units(setting) else { return Ok(admin::units::setting(setting, text)?) };
     let number = text.trim_end_matches(char::is_alphabetic);
-    let (number, typed) = (number.trim(), text[number.len()..].to_lowercase());
-    let size = |wanted: &str| {
-        // People write both `5m` and `5min`.
-        let is_wanted =
-            |name: &str, label: &str| name == wanted || label == wanted || (name, wanted) == ("min", "m");
-        units.iter().find(|(name, label, _)| is_wanted(name, label)).map(|(.., size)| *size)
-    };
-    let size = match (typed.as_str(), selected.strip_prefix('=')) {
-        ("", Some(special)) if text.is_empty() => return Ok(special.to_owned()),
-        ("", None) if text.is_empty() => return Ok(String::new()),
+    let unit = match (&text[number.len()..], selected.strip_prefix('=')) {
+        ("", special) if text.is_empty() => return Ok(special.unwrap_or_default().to_owned()),
         // A negative number is a special value, which has no unit.
-        ("", _) if number.starts_with('-') && number.parse::<i64>().is_ok() => return Ok(number.to_owned()),
+        ("", _) if text.parse::<i64>().is_ok_and(i64::is_negative) => return Ok(text.to_owned()),
         ("", Some(_)) => return Err(format!("Select a unit for {text}.")),
-        ("", None) if selected.is_empty() => Some(1),
-        ("", None) => size(selected),
-        (typed, _) => size(typed),
+        ("", None) => selected,
+        (typed, _) => typed,
+    };
+    let listed = units.iter().find(|(name, label, _)| name.eq_ignore_ascii_case(unit) || *label == unit);
+    let amount = match listed {
+        Some((.., 1)) if number.trim().parse::<i64>().is_ok() => number.trim().to_owned(),
+        Some((_, label, _)) if units == SIZES => format!("{number}{label}"),
+        _ => format!("{number}{unit}"),
     };
     let example = if units == TIMES { "30d" } else { "500 MB" };
-    let exact = size.and_then(|size| multiplied(number, size));
-    exact.map(|value| value.to_string()).ok_or_else(|| {
+    let converted = admin::units::setting(setting, &amount).ok();
+    converted.filter(|value| value.parse::<i64>().is_ok()).ok_or_else(|| {
         format!("{text:?} is not a valid amount for {setting}. Enter a number and select its unit, or write {example}.")
     })
-}
-
-/// None unless the product is a whole number that fits.
-fn multiplied(number: &str, size: i64) -> Option<i64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    let divisor = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let product = digits.checked_mul(size.unsigned_abs().into()).filter(|it| it.is_multiple_of(divisor))?;
-    i64::try_from(product / divisor).ok()
 }
 
 #[cfg(test)]

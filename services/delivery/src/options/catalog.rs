@@ -19,14 +19,14 @@ an error. `make settings` generates this page.
 type Declaration = &'static Setting<dyn Form>;
 
 /// A part of the reference page.
-struct Section {
-    title: &'static str,
+pub(super) struct Section {
+    pub(super) title: &'static str,
     introduction: &'static str,
     tables: &'static [&'static [Table]],
     /// Later sections link to this one instead of repeating its tables.
     is_shared: bool,
     /// Users write it before each name.
-    prefix: &'static str,
+    pub(super) prefix: &'static str,
 }
 
 const fn section(
@@ -37,7 +37,7 @@ const fn section(
     Section { title, introduction, tables, is_shared: false, prefix: "" }
 }
 
-const SECTIONS: &[Section] = &[
+pub(super) const SECTIONS: &[Section] = &[
     section(
         "All deliveries",
         &[definition::TABLES, &[super::SETTINGS, transform::SETTINGS]],
@@ -79,7 +79,13 @@ impl Section {
         Section { is_shared: true, ..self }
     }
 
-    fn tables(&self) -> impl Iterator<Item = Table> {
+    /// The title under which one of its tables appears.
+    pub(super) fn title_of(&self, table: Table) -> &'static str {
+        let shared = SECTIONS.iter().find(|it| it.is_shared && it.tables().any(|own| is_same(own, table)));
+        shared.unwrap_or(self).title
+    }
+
+    pub(super) fn tables(&self) -> impl Iterator<Item = Table> {
         self.tables.iter().flat_map(|tables| tables.iter().copied())
     }
 
@@ -87,8 +93,8 @@ impl Section {
         let mut links = Vec::new();
         let mut rows = String::new();
         for table in self.tables() {
-            match SECTIONS.iter().find(|it| it.is_shared && it.tables().any(|own| is_same(own, table))) {
-                Some(Section { title, .. }) if *title != self.title => {
+            match self.title_of(table) {
+                title if title != self.title => {
                     links.push(format!("[{title}](#{})", title.to_lowercase().replace(' ', "-")));
                 }
                 _ => rows.extend(table.iter().map(|setting| self.row(setting))),

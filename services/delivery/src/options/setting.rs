@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use admin::deliveries::form::Input;
+
 use super::SettingError;
 
 /// What a change of a setting means for a batch that is repeated.
@@ -47,6 +49,10 @@ pub(crate) use settings;
 /// Describes the values of a setting to users.
 pub trait Form: Sync {
     fn values(&self) -> String;
+
+    fn input(&self) -> Input {
+        Input::Number(self.values())
+    }
 }
 
 pub trait Kind: Form {
@@ -75,6 +81,10 @@ impl Form for Text {
     fn values(&self) -> String {
         "text".to_owned()
     }
+
+    fn input(&self) -> Input {
+        Input::Text
+    }
 }
 
 impl Kind for Text {
@@ -88,6 +98,10 @@ impl Kind for Text {
 impl Form for Flag {
     fn values(&self) -> String {
         FLAG.values()
+    }
+
+    fn input(&self) -> Input {
+        FLAG.input()
     }
 }
 
@@ -133,6 +147,10 @@ impl Form for Seconds {
     fn values(&self) -> String {
         format!("{}s to {}s", self.0.start(), self.0.end())
     }
+
+    fn input(&self) -> Input {
+        Input::Duration(self.values())
+    }
 }
 
 impl Kind for Seconds {
@@ -156,6 +174,10 @@ impl<T: Sync> Form for Choice<T> {
     fn values(&self) -> String {
         self.0.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ")
     }
+
+    fn input(&self) -> Input {
+        Input::Choice(self.0.iter().map(|(word, _)| *word).collect())
+    }
 }
 
 impl<T: Copy + Sync> Kind for Choice<T> {
@@ -172,6 +194,10 @@ impl<T: Copy + Sync> Kind for Choice<T> {
 impl Form for Pairs {
     fn values(&self) -> String {
         "JSON object of strings".to_owned()
+    }
+
+    fn input(&self) -> Input {
+        Input::Json
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::deliveries::{Description, LastError, State, TaskDescription};
+use admin::deliveries::{Description, LastError, Rates, State, TaskDescription};
 use host::Instant;
 use metadata::deliveries::{DISMISS, Delivery, OWNER, PENDING};
 
@@ -88,6 +88,7 @@ impl Board {
         for (name, delivery) in &facts.deliveries {
             let history = self.histories.entry(name.clone()).or_insert_with(|| History::new(now));
             history.set_interval(interval_of(delivery.value("interval")).unwrap_or_default());
+            history.sample_rate(now);
             for job in Job::all_of(delivery) {
                 demands.push(Demand {
                     bytes: reserve_bytes(delivery, job.role),
@@ -173,6 +174,7 @@ impl Board {
                 .map(|ms| now_ms.saturating_sub(ms).max(0)),
             records_per_second: history.records_per_second(now),
             counts: history.counts,
+            last_write: history.last_write.clone(),
             gaps: history.gaps.clone(),
             tasks,
             ..description::of_definition(delivery)
@@ -180,6 +182,10 @@ impl Board {
         description::add_reports(&mut description, &reports.into_iter().flatten().collect::<Vec<_>>());
         self.histories.insert(name, history);
         description
+    }
+
+    pub(super) fn rates(&self, name: &str) -> Rates {
+        self.histories.get(name).map(History::rates).unwrap_or_default()
     }
 
     fn describe_job(

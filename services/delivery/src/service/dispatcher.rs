@@ -89,19 +89,6 @@ fn check_relayed(cx: &Context) -> Result<(), Refusal> {
         .ok_or_else(|| Refusal::Forbidden("only workers may send this call".to_owned()))
 }
 
-/// The former owner may still control the delivery and its destination, so a user must lend permissions on purpose.
-fn check_owner_stays(present: &Delivery, next: &Delivery) -> Result<(), Refusal> {
-    let [former, owner] = [present, next].map(|it| it.value(OWNER));
-    if former == owner {
-        return Ok(());
-    }
-    let name = &next.name;
-    Err(Refusal::Invalid(format!(
-        "the delivery {name} belongs to {former}, and this change would give it your permissions; to take it over, use \
-         `weir delivery alter {name} --owner {owner}`"
-    )))
-}
-
 impl Dispatcher {
     /// It has no task, and does nothing until it is called.
     pub fn new(context: DispatcherContext) -> Arc<Dispatcher> {
@@ -171,7 +158,8 @@ impl Dispatcher {
 
     /// Fails unless this dispatcher is active.
     fn facts(&self) -> Result<Facts, Refusal> {
-        let (image, id) = ((self.context.image)(), self.context.broker_id);
+        let image = (self.context.image)();
+        let id = self.context.broker_id;
         let live = image.cluster.brokers().filter(|broker| !broker.fenced).collect::<Vec<_>>();
         if live.iter().map(|broker| broker.id).min() != Some(id) {
             *self.board.lock_anyway() = Board::default();
@@ -250,9 +238,11 @@ impl Dispatcher {
 impl Dispatcher {
     fn describe(&self, cx: &Context, name: Option<&str>) -> Result<Vec<Description>, Refusal> {
         match name {
-            Some(name) => self
-                .check(cx, DESCRIBE, Operation::DescribeConfigs, name)
-                .and_then(|()| self.describe_all(|it| it == name)),
+            Some(name) => {
+                self.check(cx, DESCRIBE, Operation::DescribeConfigs, name)?;
+                let with_rates = |found| Description { rates: self.board.lock_anyway().rates(name), ..found };
+                Ok(self.describe_all(|it| it == name)?.into_iter().map(with_rates).collect())
+            }
             None => self.describe_all(|name| {
                 cx.allowed(Operation::DescribeConfigs, Resource::group(&group_of(name)))
             }),
@@ -260,7 +250,8 @@ impl Dispatcher {
     }
 
     fn describe_all(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Description>, Refusal> {
-        let (facts, clock) = (self.facts()?, self.context.host.clock());
+        let facts = self.facts()?;
+        let clock = self.context.host.clock();
         let wanted: Vec<_> = facts.deliveries.values().filter(|it| is_wanted(&it.name)).collect();
         let mut board = self.board.lock_anyway();
         board.update(&facts, clock.now());
@@ -274,11 +265,7 @@ impl Dispatcher {
         if call.rows > 0 {
             self.check_preview(cx, &next)?;
         }
-        let trial = self.run_trial(cx, Stored::new(&call.name, &next.values), call.rows).await?;
-        if let Some(present) = present.filter(|_| !call.changes.contains_key(OWNER)) {
-            check_owner_stays(&present, &next)?;
-        }
-        Ok(trial)
+        self.run_trial(cx, Stored::new(&call.name, &next.values), call.rows).await
     }
 
     /// What the controller would store.
@@ -357,8 +344,10 @@ impl Dispatcher {
 impl Dispatcher {
     /// Returns at once if the worker has a new job. Otherwise it waits a short time for a change.
     async fn poll(&self, poll: Poll) -> Result<Orders, Refusal> {
-        let (mut facts, clock) = (self.facts()?, self.context.host.clock());
-        let (worker_id, is_leaving) = (poll.worker_id, poll.is_leaving);
+        let mut facts = self.facts()?;
+        let clock = self.context.host.clock();
+        let worker_id = poll.worker_id;
+        let is_leaving = poll.is_leaving;
         let running: Vec<Job> = poll.reports.iter().map(|(job, _)| job.clone()).collect();
         let (mut jobs, is_steady) = {
             let mut board = self.board.lock_anyway();

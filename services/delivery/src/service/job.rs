@@ -56,8 +56,10 @@ impl RunningJob {
         role: Role,
         budget: Budget,
     ) -> RunningJob {
-        let (status, confirmations) = (watch::Sender::default(), watch::Sender::new(Some(0)));
-        let (host, assignment) = (&equipment.host, Arc::clone(assignment));
+        let status = watch::Sender::default();
+        let confirmations = watch::Sender::new(Some(0));
+        let host = &equipment.host;
+        let assignment = Arc::clone(assignment);
         let job = RunningJob {
             assignment: Arc::clone(&assignment),
             run_id: host.entropy().u128() as u64,
@@ -94,7 +96,7 @@ impl RunningJob {
         let status = self.status.borrow();
         let state = status.state();
         let short = |text: String| text[..text.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
-        let Status { records, dead_letters, lost_offsets, changed_batches, .. } = *status;
+        let Status { records, dead_letters, lost_offsets, changed_batches, calls, failed_calls, .. } = *status;
         // A restore creates a delivery before its topic and offsets, and a reset would discard those.
         let is_restoring = state == State::Stopped && !self.assignment.stored.value(RESTORED).is_empty();
         let advice =
@@ -110,12 +112,14 @@ impl RunningJob {
                 .map(|it| short(format!("{advice}{it}"))),
             maintenance_error: status.maintenance_error.as_ref().map(|it| short(it.to_string())),
             oldest_undelivered_ms: status.oldest_undelivered_ms,
-            counts: Counts { records, dead_letters, lost_offsets, changed_batches },
+            counts: Counts { records, dead_letters, lost_offsets, changed_batches, calls, failed_calls },
+            last_call_error: status.last_call_error.clone().map(|(_, text)| text),
             gaps: status.gaps.clone(),
             stopped_records: status.stopped_records.clone(),
             waiting_dead_letters: status.waiting_dead_letters,
             mostly_rejected: status.mostly_rejected.clone(),
             topics: status.topics.clone(),
+            last_write: status.last_write.clone(),
         }
     }
 }
@@ -137,7 +141,8 @@ impl Run {
     /// A batch that is repeated with other settings or credentials may appear twice. No further one starts while the
     /// result exists.
     async fn until_batch_ends(&self) -> Option<RwLockWriteGuard<'_, ()>> {
-        let (mut status, records) = (self.status.subscribe(), self.status.borrow().records);
+        let mut status = self.status.subscribe();
+        let records = self.status.borrow().records;
         let has_ended = |it: &Status| {
             !matches!(it.step, Step::Planning | Step::Writing | Step::Committing)
                 || it.error.is_some()
@@ -152,7 +157,8 @@ impl Run {
     }
 
     async fn repeat(&self) {
-        let (host, name) = (&self.equipment.host, &self.assignment.stored.name);
+        let host = &self.equipment.host;
+        let name = &self.assignment.stored.name;
         let mut backoff = Backoff::new(host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
         loop {
             let result = AssertUnwindSafe(Box::pin(self.attempt())).catch_unwind().await;
@@ -169,7 +175,8 @@ impl Run {
             host.clock().sleep(backoff.next_wait()).await;
             if is_fenced {
                 // The first reply may be older than the other owner.
-                let (mut confirmations, count) = (self.confirmations.clone(), *self.confirmations.borrow());
+                let mut confirmations = self.confirmations.clone();
+                let count = *self.confirmations.borrow();
                 let _ = confirmations.wait_for(|now| *now > count.map(|count| count + 1)).await;
             }
         }
@@ -214,7 +221,8 @@ impl Run {
 
     /// The new version of the definition then ends this job.
     async fn end_pending(&self, access: &Access) -> Result<(), TaskError> {
-        let (stored, changes) = (&self.assignment.stored, [(PENDING.to_owned(), None)].into());
+        let stored = &self.assignment.stored;
+        let changes = [(PENDING.to_owned(), None)].into();
         let result = admin::deliveries::store(&access.owner, &stored.name, stored.version(), &changes).await;
         // It also fails if a user has just changed the definition, which is no error to report.
         self.equipment.host.clock().sleep(ACCESS_CHECK_INTERVAL / 2).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use admin::deliveries::operations::transformed_topic;
 use admin::deliveries::{
-    Counts, Describe, Gap, Refusal, State, StoppedRecord, TopicDescription, Trial, Try, is_default,
+    Counts, Describe, Gap, LastWrite, Refusal, State, StoppedRecord, TopicDescription, Trial, Try, is_default,
 };
 use metadata::configs::Values;
 use metadata::deliveries::{DISMISS, Delivery, PENDING, RESEND, RESET, VERSION};
@@ -144,6 +144,10 @@ pub(super) struct Report {
     pub(super) mostly_rejected: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) topics: Vec<TopicDescription>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) last_write: Option<LastWrite>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) last_call_error: Option<String>,
 }
 
 /// All that a worker must run. It stops its other jobs.

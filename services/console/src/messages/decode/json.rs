@@ -49,7 +49,8 @@ impl<'a> Token<'a> {
         if !self.text.contains('\\') {
             return self.text.into();
         }
-        let (mut readable, mut rest) = (String::new(), self.text);
+        let mut readable = String::new();
+        let mut rest = self.text;
         while let Some(at) = rest.find('\\') {
             readable.push_str(&rest[..at]);
             rest = &rest[at..];
@@ -87,6 +88,10 @@ pub(crate) fn tokens(mut rest: &str) -> impl Iterator<Item = Token<'_>> {
         rest = after;
         Some(Token { kind, text })
     })
+}
+
+pub(crate) fn pretty(json: &str) -> String {
+    indented(json).map(|(space, token)| space + token.text).collect()
 }
 
 /// The length of the string at the start of `text`, with both quotes.
@@ -137,7 +142,9 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
 
 /// The values of some members of an object: strings without their quotes, others as compact JSON. Empty if absent.
 pub(crate) fn members<const N: usize>(object: &str, names: [&str; N]) -> [String; N] {
-    let (mut values, mut depth, mut current) = (names.map(|_| String::new()), 0usize, None::<usize>);
+    let mut values = names.map(|_| String::new());
+    let mut depth = 0usize;
+    let mut current = None::<usize>;
     for token in tokens(object) {
         depth += usize::from(token.kind == Kind::Open);
         match (depth, token.kind, current) {
@@ -153,7 +160,8 @@ pub(crate) fn members<const N: usize>(object: &str, names: [&str; N]) -> [String
 
 /// Pairs each token with the white space that precedes it in an indented layout.
 pub(crate) fn indented(text: &str) -> impl Iterator<Item = (String, Token<'_>)> {
-    let (mut depth, mut previous) = (0usize, None);
+    let mut depth = 0usize;
+    let mut previous = None;
     tokens(text).map(move |token| {
         depth = depth.saturating_sub(usize::from(token.kind == Kind::Close));
         let space = match (previous, token.kind) {

@@ -4,8 +4,10 @@
 //! describe, or about a schema that only such subjects have. This is checked for each request, also for a cached one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use admin::registry::{Credentials, RegistryUrl};
 use axum::http::{Method, Request, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -23,10 +25,11 @@ use crate::prelude::*;
 use crate::url::{self, encoded};
 use crate::workers;
 
-pub(super) const URL: &str = "weir.console.schema.registry.url";
 const USER_INFO: &str = "weir.console.schema.registry.basic.auth.user.info";
 const TRUSTSTORE: &str = "weir.console.schema.registry.ssl.truststore.location";
 
+/// How long a server may take while another one is left to try.
+const SERVER_WAIT: Duration = Duration::from_secs(3);
 const KEEP_SCHEMA: Duration = Duration::from_secs(600);
 const KEEP_OTHER: Duration = Duration::from_secs(30);
 /// For more topics, the console lists those of the user, because each denied name is an event in the audit log.
@@ -38,6 +41,10 @@ type Reply = Result<(StatusCode, Bytes), String>;
 #[derive(Default)]
 struct Cache(Mutex<BTreeMap<String, (Instant, Reply)>>);
 
+/// An index into the URLs of the registry.
+#[derive(Default)]
+struct CurrentServer(AtomicUsize);
+
 #[derive(Clone)]
 pub(super) struct External {
     pub(super) visit: Visit,
@@ -47,7 +54,8 @@ pub(super) struct External {
 
 impl External {
     pub(super) async fn send(self, request: Request<Bytes>) -> Reply {
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
         let segments: Vec<_> =
             path.split('/').skip(1).map(|it| percent_decode_str(it).decode_utf8_lossy()).collect();
         let segments: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
@@ -143,7 +151,8 @@ impl External {
         if !self.uses_cache {
             return fetch(&self.visit, target).await;
         }
-        let (cache, now) = (self.visit.shared::<Cache>(), self.visit.host().clock().now());
+        let cache = self.visit.shared::<Cache>();
+        let now = self.visit.host().clock().now();
         let lock = || cache.0.lock();
         if let Some((_, reply)) = lock().get(target).filter(|(expiry, _)| *expiry > now) {
             return reply.clone();
@@ -180,18 +189,37 @@ fn topic_of(subject: &str) -> Option<&str> {
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key"))
 }
 
+/// Tries each server once, and starts with the one after the latest failure.
 async fn fetch(visit: &Visit, target: &str) -> Reply {
-    let (base, owned) = (visit.settings().string(URL), visit.clone());
-    let security = match base.starts_with("https:") {
+    let servers = &visit.request().console.config.registry_urls;
+    let current = visit.shared::<CurrentServer>();
+    let mut index = current.0.load(Ordering::Relaxed);
+    for _ in 1..servers.len() {
+        let attempt = Box::pin(fetch_from(visit, &servers[index], target));
+        match visit.host().clock().timeout(SERVER_WAIT, attempt).await {
+            Ok(Ok((status, body))) if !status.is_server_error() => return Ok((status, body)),
+            _ => index = (index + 1) % servers.len(),
+        }
+        current.0.store(index, Ordering::Relaxed);
+    }
+    fetch_from(visit, &servers[index], target).await
+}
+
+async fn fetch_from(visit: &Visit, server: &RegistryUrl, target: &str) -> Reply {
+    let owned = visit.clone();
+    let security = match server.is_tls() {
         true => workers::run_urgent(visit, move || security(owned.settings())).await??,
         false => None,
     };
-    let url = format!("{}{target}", base.trim_end_matches('/'));
-    let mut request = Request::get(url).header(header::ACCEPT, "application/json");
-    if let Some(user_info) = visit.settings().opt_string(USER_INFO) {
+    let mut request = Request::get(format!("{server}{target}")).header(header::ACCEPT, "application/json");
+    let user_info = match server.credentials() {
+        Some(Credentials::Basic(user_info)) => Some(user_info.clone()),
+        _ => visit.settings().opt_string(USER_INFO),
+    };
+    if let Some(user_info) = user_info {
         request = request.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode(user_info)));
     }
-    let request = request.body(Bytes::new()).map_err(|_| format!("`{URL}` is not a valid URL"))?;
+    let request = request.body(Bytes::new()).map_err(|error| error.to_string())?;
     match visit.fetch(request, security).await? {
         (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => {
             Err(format!("the registry denied access; check `{USER_INFO}`"))

@@ -12,7 +12,7 @@ use crate::chart::{self, Line, Unit};
 use crate::history::{History, Query};
 use crate::page::Page;
 use crate::prelude::*;
-use crate::settings;
+use crate::settings::{self, Setting};
 
 const CHARTED: [Measure; 4] =
     [Measure::BytesIn, Measure::BytesOut, Measure::ProduceMedianMs, Measure::ProduceP99Ms];
@@ -83,20 +83,38 @@ fn charts(visit: &Visit, history: &History, id: i32) -> Markup {
     }
 }
 
-pub(super) async fn settings(visit: Visit) -> Outcome {
-    let id: i32 = visit.param("broker").parse().map_err(|_| unknown(&visit))?;
-    let broker = cluster_state::brokers(visit.client()).await?.remove(&id).ok_or_else(|| unknown(&visit))?;
+/// Fails unless the broker can describe its settings.
+async fn entity(visit: &Visit, id: i32) -> Result<Entity, Problem> {
+    let broker = cluster_state::brokers(visit.client()).await?.remove(&id).ok_or_else(|| unknown(visit))?;
+    if broker.is_fenced {
+        return Err(Problem::unavailable(format!("Broker {id} is offline, and only it knows its settings.")));
+    }
     // Loads the address of the broker.
     visit.client().metadata(Some(&[])).await?;
-    let all = match broker.is_fenced {
-        true => Err(Problem::unavailable(format!("Broker {id} is offline, and only it knows its settings."))),
-        false => settings::read(&visit, &Entity { kind: EntityKind::Broker, name: id.to_string() }).await,
+    Ok(Entity { kind: EntityKind::Broker, name: id.to_string() })
+}
+
+pub(super) async fn settings(visit: Visit) -> Outcome {
+    let id: i32 = visit.param("broker").parse().map_err(|_| unknown(&visit))?;
+    let all = async { settings::read(&visit, &entity(&visit, id).await?).await }.await;
+    let may_change = visit.may_on_cluster(Operation::AlterConfigs);
+    let link = |setting: &Setting| {
+        let url = visit.url("/brokers").segment(id).segment("settings").segment(&setting.name);
+        (may_change && !setting.read_only).then_some(url)
     };
     match all {
         Ok(all) => page(&visit, id).body(html! {
-            (settings::table(&visit, config::server(), all, |_| None))
-            p.muted { "To change a dynamic setting: " (widgets::command(format!("weir config set broker {id} NAME=VALUE"))) }
+            @if may_change { p.muted { "Select a setting to change it. Those without a link need a restart of the node." } }
+            (settings::table(&visit, config::server(), all, link))
         }),
         Err(problem) => page(&visit, id).problem(Some(problem)).body(Markup::default()),
     }
+}
+
+pub(super) async fn edit_setting(visit: Visit) -> Outcome {
+    let id: i32 = visit.param("broker").parse().map_err(|_| unknown(&visit))?;
+    let url = visit.url("/brokers").segment(id);
+    let page = visit.page(visit.param("setting")).crumb("Brokers", visit.url("/brokers"));
+    let page = page.crumb(format!("Broker {id}"), url.clone());
+    settings::edit::respond(&visit, page, entity(&visit, id).await?, url.segment("settings")).await
 }

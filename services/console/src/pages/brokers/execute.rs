@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use admin::cluster_state::{self, ClusterState};
+use admin::reassignments::log_dirs::{self, Placed};
 use admin::reassignments::throttle::Throttle;
 use admin::reassignments::{self, Assignment};
 use admin::{AdminError, Client, Remarks, balance};
@@ -27,6 +28,7 @@ pub(super) struct Change {
 struct Execution {
     state: ClusterState,
     moves: Assignment,
+    placed: Vec<Placed>,
     leaving: Option<i32>,
     bytes_per_second: Option<u64>,
 }
@@ -51,6 +53,24 @@ fn decode(text: &str, state: &ClusterState) -> Option<Assignment> {
     text.split_whitespace().map(entry).collect()
 }
 
+/// As JSON, because the path of a directory can be any text.
+pub(super) fn encode_disks(placed: &[Placed]) -> String {
+    let entry =
+        |it: &Placed| serde_json::json!([it.key.0.as_str(), it.key.1, it.broker, it.log_dir.as_str()]);
+    placed.iter().map(entry).collect::<serde_json::Value>().to_string()
+}
+
+fn decode_disks(text: &str) -> Option<Vec<Placed>> {
+    let placed = |(topic, index, broker, log_dir): (String, i32, i32, String)| Placed {
+        key: (topic.into(), index),
+        broker,
+        log_dir: log_dir.into(),
+    };
+    // A node of an earlier release sends no such field.
+    let entries: Vec<_> = if text.is_empty() { Vec::new() } else { serde_json::from_str(text).ok()? };
+    Some(entries.into_iter().map(placed).collect())
+}
+
 pub(super) async fn start(visit: Visit) -> Outcome {
     let bytes_per_second = visit.parsed::<f64>("throttle")?.map(|megabytes| (megabytes * 1e6) as u64);
     if bytes_per_second == Some(0) {
@@ -62,17 +82,28 @@ pub(super) async fn start(visit: Visit) -> Outcome {
         || Problem::invalid("Nothing was moved, because partitions have changed. Open the plan again.");
     let moves = decode(visit.param("changes"), &state).ok_or_else(outdated)?;
     reassignments::refuse_down(&state, &moves).map_err(Problem::invalid)?;
-    let execution = Execution { state, moves, leaving: visit.parsed("broker")?, bytes_per_second };
-    let title = execution
-        .leaving
-        .map_or_else(|| "The rebalance".to_owned(), |id| format!("The drain of broker {id}"));
+    let placed = decode_disks(visit.param("disks")).ok_or_else(outdated)?;
+    let shrinks = |(topic, index): &NamedPartition, new: &[i32]| {
+        state.partition(topic, *index).is_some_and(|it| new.len() < it.target_replicas().len())
+    };
+    if let Some(((topic, _), _)) = moves.iter().find(|(key, new)| shrinks(key, new)) {
+        visit.confirm(topic)?;
+    }
+    let execution = Execution { state, moves, placed, leaving: visit.parsed("broker")?, bytes_per_second };
+    let title = match (execution.leaving, visit.param("topic")) {
+        (Some(id), _) => format!("The drain of broker {id}"),
+        (None, "") => "The rebalance".to_owned(),
+        // Other users can see the title, so it does not name the topic.
+        (None, _) => "The change of the replication factor".to_owned(),
+    };
     jobs::start(&visit, SUBJECT, title, |visit| async move { execution.run(visit.client()).await })?;
     visit.redirect(visit.url("/brokers"))
 }
 
 impl Execution {
     async fn run(&self, client: &Client) -> Result<Remarks, String> {
-        let (throttle, mut remarks) = (Throttle::new(&self.state, &self.moves), Remarks::default());
+        let throttle = Throttle::new(&self.state, &self.moves);
+        let mut remarks = Remarks::default();
         if let Err(why) = self.move_replicas(client, &throttle, &mut remarks).await {
             remarks.failure(why);
         }
@@ -96,11 +127,17 @@ impl Execution {
         if let Some(bytes_per_second) = self.bytes_per_second {
             throttle.set(client, &self.state, bytes_per_second).await?;
         }
-        let refused = reassignments::start(client, &self.moves).await?;
+        log_dirs::assign(client, &self.placed).await?;
+        let refused = reassignments::redirect(client, &self.state, &self.moves).await?;
         if let Some(id) = self.leaving {
             remarks.notes.extend(balance::cordon(client, id).await.err().map(String::from));
         }
         self.wait(client).await?;
+        if !self.placed.is_empty() {
+            remarks.notes.push(
+                "Moves between the disks of a broker continue; see `weir cluster log-dirs`.".to_owned(),
+            );
+        }
         if let Some(why) = refused.values().next().map(AdminError::full_message) {
             return Err(format!("{} moves were rejected, for example {why}", refused.len()));
         }

@@ -18,7 +18,9 @@ pub(super) async fn progress(
     state: &ClusterState,
     running: BTreeMap<NamedPartition, OngoingPartitionReassignment>,
 ) -> Markup {
-    let (mut followers, mut leaders) = (BTreeSet::new(), BTreeMap::new());
+    let dead_targets = reassignments::dead_targets(&state.brokers, &running);
+    let mut followers = BTreeSet::new();
+    let mut leaders = BTreeMap::new();
     for (key, moving) in &running {
         followers.extend(moving.adding_replicas.iter().map(|id| (*id, key.clone())));
         leaders.extend(state.partition(&key.0, key.1).and_then(|p| Some((key.clone(), p.leader?))));
@@ -32,9 +34,13 @@ pub(super) async fn progress(
         .column(Column::new("From brokers", |row: &Row| some_of(&row.1.removing_replicas)))
         .column(Column::new("To brokers", |row: &Row| some_of(&row.1.adding_replicas)));
     let content = html! {
+        @for id in dead_targets {
+            p.note.warning { "Broker " (id) " is down, so its moves wait. Start it, or cancel the moves and plan again." }
+        }
         div.row {
             @if let Some(progress) = bytes {
-                @let (copied, total) = (progress.copied_bytes, progress.total_bytes);
+                @let copied = progress.copied_bytes;
+                @let total = progress.total_bytes;
                 (widgets::meter("Copied", copied, total.max(1)))
                 span { (format::bytes(copied)) " of " (format::bytes(total)) " copied" (progress.caveat()) }
             }

@@ -4,6 +4,7 @@ use admin::deliveries::Description;
 use admin::deliveries::operations::{self, Change};
 use protocol::access::Operation;
 
+use super::draft::{POSITION_HINT, position};
 use super::{may, url};
 use crate::cells::topic_link;
 use crate::html::form::Field;
@@ -19,7 +20,7 @@ async fn apply(visit: &Visit, change: Change, notice: &str) -> Outcome {
 }
 
 /// The delivery of the URL, and the page for a form that changes it.
-async fn requested<'a>(visit: &'a Visit, title: &str) -> Result<(Description, Page<'a>), Problem> {
+pub(super) async fn requested<'a>(visit: &'a Visit, title: &str) -> Result<(Description, Page<'a>), Problem> {
     let name = visit.param("name");
     let delivery = operations::describe(visit.client(), name).await?;
     // A submitted form reaches the broker, which records the denial.
@@ -82,8 +83,7 @@ pub(super) async fn skip(visit: Visit) -> Outcome {
 
 pub(super) async fn reset(visit: Visit) -> Outcome {
     let (delivery, page) = requested(&visit, "Reset").await?;
-    let from = Field::new(&visit, "from", "Start at")
-        .hint("`earliest`, `latest`, or a time such as `2026-11-24T10:00:00Z`");
+    let from = Field::new(&visit, "from", "Start at").hint(POSITION_HINT);
     let fields = html! {
         p {
             "Messages after the new position are delivered again, so the destination may have them twice. "
@@ -95,7 +95,7 @@ pub(super) async fn reset(visit: Visit) -> Outcome {
     };
     let submit = async {
         visit.confirm(&delivery.name)?;
-        let from = admin::pasted::name(visit.param("from")).to_owned();
+        let from = position(&visit, visit.param("from"))?;
         apply(&visit, Change::Reset { from }, "Started the reset.").await
     };
     page.form(fields, submit).await

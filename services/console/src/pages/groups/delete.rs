@@ -6,12 +6,15 @@ use admin::Remarks;
 use admin::groups::{GroupType, offsets, positions, share_offsets};
 use wire::client::NamedPartition;
 
-use super::{active_note, page, requested, url};
+use super::{active_note, owner_note, page, requested, url};
 use crate::cells::{numbers, partition_table};
 use crate::prelude::*;
 
 pub(super) async fn show(visit: Visit) -> Outcome {
     let group = requested(&visit).await?;
+    if let Some(note) = owner_note(&visit, &group) {
+        return page(&visit, &group).body(note);
+    }
     if !group.members.is_empty() {
         return page(&visit, &group).body(active_note(&visit, &group, "delete it"));
     }
@@ -30,8 +33,13 @@ pub(super) async fn apply(visit: Visit) -> Outcome {
 }
 
 pub(super) async fn offsets(visit: Visit) -> Outcome {
-    let (group, topic) = (requested(&visit).await?, visit.param("topic"));
-    let (is_share, mut remarks) = (group.kind == GroupType::Share, Remarks::default());
+    let group = requested(&visit).await?;
+    if let Some(note) = owner_note(&visit, &group) {
+        return page(&visit, &group).body(note);
+    }
+    let topic = visit.param("topic");
+    let is_share = group.kind == GroupType::Share;
+    let mut remarks = Remarks::default();
     let mut all = positions::read(visit.client(), &group, &mut remarks).await?;
     remarks.failures.iter().for_each(|why| visit.missing("Offsets", why));
     let is_read = all.iter().any(|(key, it)| (is_share || key.0 == topic) && !it.members.is_empty());

@@ -12,7 +12,7 @@ use protocol::history::Measure;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 use wire::client::NamedPartition;
 
-use super::{page, requested, tone, verdict_badge};
+use super::{owner_note, page, requested, tone, verdict_badge};
 use crate::cells::{messages_link, numbers, optional, partition_table, some_of};
 use crate::chart::{self, Unit};
 use crate::history::{History, Query};
@@ -23,7 +23,8 @@ use crate::topic::message_url;
 type Row<'a> = (NamedPartition, (Position<'a>, Option<&'a PartitionLag>));
 
 pub(super) async fn show(visit: Visit) -> Outcome {
-    let (client, group) = (visit.client(), requested(&visit).await?);
+    let client = visit.client();
+    let group = requested(&visit).await?;
     let mut remarks = Remarks::default();
     let positions = visit.part("Offsets", positions::read(client, &group, &mut remarks)).await;
     remarks.failures.iter().for_each(|why| visit.missing("Offsets", why));
@@ -32,7 +33,8 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         visit.part("Chart", async { Ok::<_, String>(History::read(client, &queries).await) }),
         visit.part("Lag", lag::of_group(client, &group)),
     );
-    let (history, mut report) = (history.unwrap_or_default(), report.unwrap_or_default());
+    let history = history.unwrap_or_default();
+    let mut report = report.unwrap_or_default();
     let added = async {
         function_errors::add(client, std::slice::from_mut(&mut report)).await.pop().map_or(Ok(()), Err)
     };
@@ -40,6 +42,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
     let line = history.line("Unread messages", Measure::GroupLag, &group.name);
     page(&visit, &group).refreshing().body(html! {
+        (owner_note(&visit, &group).unwrap_or_default())
         @if let Some(cause) = lag::explain(&report) {
             (widgets::note(tone(&report.verdict), with_link(&visit, &report, &cause)))
         }
@@ -57,7 +60,8 @@ fn with_link(visit: &Visit, report: &ListedGroup, cause: &str) -> Markup {
     let worst =
         lag::worst_partition(report).filter(|it| visit.may(Operation::Read, Resource::topic(&it.topic)));
     let Some(worst) = worst else { return widgets::sentence(cause) };
-    let (index, offset) = (worst.partition_index, worst.committed_offset);
+    let index = worst.partition_index;
+    let offset = worst.committed_offset;
     let record = format!("the record at offset {offset}");
     let Some((before, after)) = cause.rsplit_once(&record) else { return widgets::sentence(cause) };
     html! {

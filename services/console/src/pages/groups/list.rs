@@ -9,8 +9,8 @@ use protocol::access::Operation;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::list_groups_response::ListedGroup;
 
-use super::{VERDICTS, may, tone, url, verdict_badge};
-use crate::cells::{names, numbers, optional};
+use super::{VERDICTS, may_change, owner, tone, url, verdict_badge};
+use crate::cells::{names, numbers, optional, owner_badge};
 use crate::page::Page;
 use crate::prelude::*;
 
@@ -59,7 +59,9 @@ fn refreshed(page: Page<'_>, groups: usize) -> Page<'_> {
 }
 
 pub(super) async fn show(visit: Visit) -> Outcome {
-    let (mut groups, topic, wanted) = (read(&visit).await?, visit.param("topic"), visit.param("type"));
+    let mut groups = read(&visit).await?;
+    let topic = visit.param("topic");
+    let wanted = visit.param("type");
     let all = if topic.is_empty() { visit.url("/groups") } else { visit.url("/groups").with("topic", topic) };
     let mut page = refreshed(visit.page("Groups"), groups.len()).tab("All", all.clone());
     for name in TYPES {
@@ -111,7 +113,10 @@ fn totals(rows: &[Row]) -> Markup {
 
 /// The lag comes first, so that a phone shows it.
 fn table(visit: &Visit, rows: Vec<Row>) -> Table<'_, Row> {
-    let name = |row: &Row| widgets::link(url(visit, "show", &row.group.group_id), &row.group.group_id);
+    let name = |row: &Row| {
+        let id = &row.group.group_id;
+        html! { (widgets::link(url(visit, "show", id), id)) (owner_badge(owner(visit, id).as_ref())) }
+    };
     Table::new(visit, "Groups", rows)
         .filter(|row| row.group.group_id.as_str())
         .tone(|row| row.tone)
@@ -139,6 +144,6 @@ fn shortcuts(visit: &Visit, group: &ListedGroup) -> Markup {
             _ => {}
         }
         (link("members", "Members"))
-        @if may(visit, Operation::Read, &group.group_id) { " · " (link("reset", "Reset")) }
+        @if may_change(visit, Operation::Read, &group.group_id) { " · " (link("reset", "Reset")) }
     }
 }

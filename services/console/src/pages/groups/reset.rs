@@ -10,11 +10,11 @@ use admin::groups::describe::Described;
 use admin::groups::positions;
 use admin::groups::reset::{self, Move, Moves, Place};
 use admin::offsets::{self, EARLIEST, LATEST};
-use admin::{Remarks, moment, pasted};
+use admin::{Remarks, pasted, units};
 use protocol::Str;
 use wire::client::NamedPartition;
 
-use super::{active_note, page, requested, url};
+use super::{active_note, owner_note, page, requested, url};
 use crate::cells::{messages_link, numbers, partition_table};
 use crate::pages::messages::{CONTROLS_SCRIPT, parse_time};
 use crate::prelude::*;
@@ -36,6 +36,9 @@ const PLACES: [(&str, &str); 6] = [
 
 pub(super) async fn show(visit: Visit) -> Outcome {
     let group = requested(&visit).await?;
+    if let Some(note) = owner_note(&visit, &group) {
+        return page(&visit, &group).body(note);
+    }
     if !group.members.is_empty() {
         return page(&visit, &group).body(active_note(&visit, &group, "reset its offsets"));
     }
@@ -127,7 +130,7 @@ fn place(visit: &Visit) -> Result<Place, String> {
     Ok(match visit.param("to") {
         "earliest" => Place::Earliest,
         "latest" => Place::Latest,
-        "age" => Place::Time(visit.now_ms().saturating_sub(moment::duration_ms(value)?)),
+        "age" => Place::Time(visit.now_ms().saturating_sub(units::period(value)?.as_millis() as i64)),
         "time" => Place::Time(parse_time(value, visit.zone())?.as_millisecond()),
         "offset" => Place::Offset(number()?),
         "shift" => Place::Shift(number()?),
@@ -219,7 +222,8 @@ async fn outdated(
     group: &Described,
     previewed: &Previewed,
 ) -> Result<Option<String>, Problem> {
-    let (client, mut remarks) = (visit.client(), Remarks::default());
+    let client = visit.client();
+    let mut remarks = Remarks::default();
     let positions = positions::read(client, group, &mut remarks).await?;
     if let Some(why) = remarks.failures.pop() {
         return Err(why.into());

@@ -73,7 +73,9 @@ pub(super) fn block(label: &str, decoded: &Decoded<'_>) -> Markup {
 
 /// Indented JSON in which each object and array has a button that folds it. The text may be truncated.
 fn tree(json: &str) -> Markup {
-    let (mut out, mut depth, mut tokens) = (String::new(), 0, json::indented(json).peekable());
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut tokens = json::indented(json).peekable();
     while let Some((space, token)) = tokens.next() {
         out.push_str(&space);
         match token.kind {
@@ -103,13 +105,29 @@ fn text(bytes: &[u8]) -> Markup {
     }
 }
 
+/// JSON with its own layout and spelling. The text may be truncated.
+pub(crate) fn coloured(mut json: &str) -> Markup {
+    let pieces = json::tokens(json).map(move |token| {
+        let (space, rest) = json.split_at(json.len() - json.trim_ascii_start().len());
+        json = &rest[token.text.len()..];
+        (space, token)
+    });
+    html! {
+        span.content { @for (space, token) in pieces { (space) span class=[class(token)] { (widgets::text(token.text)) } } }
+    }
+}
+
+fn class(token: Token<'_>) -> Option<&'static str> {
+    match token.kind {
+        Kind::Name => Some("name"),
+        Kind::String => Some("string"),
+        Kind::Literal => Some("literal"),
+        _ => None,
+    }
+}
+
 fn highlighted(token: Token<'_>) -> Markup {
-    let class = match token.kind {
-        Kind::Name => "name",
-        Kind::String => "string",
-        Kind::Literal => "literal",
-        _ => return html! { (token.text) },
-    };
+    let Some(class) = class(token) else { return html! { (token.text) } };
     html! { span class=(class) { (widgets::text(&token.readable())) } }
 }
 

@@ -54,7 +54,8 @@ async fn neighbour(visit: &Visit) -> Outcome {
     let topic = Topic::of_page(visit).await?;
     topic.require(Operation::Read)?;
     let partition = topic.parse_partition(visit.param("partition"))?;
-    let (offset, is_next) = (visit.parsed::<i64>("offset")?.unwrap_or(0), visit.param("step") == "next");
+    let offset = visit.parsed::<i64>("offset")?.unwrap_or(0);
+    let is_next = visit.param("step") == "next";
     let (start, position) =
         if is_next { (Start::Offset(0), offset.saturating_add(1)) } else { (Start::Newest, offset) };
     let mut query = Query::new(start, vec![partition], Limits { rows: 1, bytes: u64::MAX });
@@ -94,7 +95,8 @@ impl Detail {
         let choices = if view == Choice::Detect { search_form::choices(visit)? } else { [view; 2] };
         let Selected { mut records, uncommitted } =
             Source::uncommitted(visit, &topic).records(partition, &[offset]).await?;
-        let (decoder, record) = (read::decoder(visit, &topic, choices), records.remove(0));
+        let decoder = read::decoder(visit, &topic, choices);
+        let record = records.remove(0);
         Ok((Detail { visit: visit.clone(), topic, partition, record, uncommitted, view }, decoder))
     }
 
@@ -139,7 +141,8 @@ impl Detail {
     fn page(&self, decoder: &mut Decoder) -> Outcome {
         let Detail { visit, topic, record, .. } = self;
         // The values have priority if the number of schemas is limited.
-        let (value, key) = (self.part(Part::Value, decoder), self.part(Part::Key, decoder));
+        let value = self.part(Part::Value, decoder);
+        let key = self.part(Part::Key, decoder);
         let is_inline = !visit.param("inline").is_empty();
         let body = html! {
             div.message {
@@ -177,7 +180,7 @@ impl Detail {
                     (widgets::button(in_partition.clone().with("key", format_bytes(key)), "Find this key"))
                 }
                 (widgets::button(in_partition.with("from", record.offset), "Read from here"))
-                @if !topic.is_internal && topic.allows(Operation::Write) {
+                @if topic.offers_produce() {
                     (widgets::button(with_message("produce"), "Edit and produce again"))
                 }
                 (widgets::button(with_message("copy"), "Copy to a topic"))
@@ -201,7 +204,8 @@ impl Detail {
     fn part(&self, part: Part, decoder: &mut Decoder) -> Markup {
         let bytes_max = if self.visit.param("more").is_empty() { SHOWN_BYTES_MAX } else { MORE_BYTES_MAX };
         let decoded = decoder.decode(&self.record, part).truncated(bytes_max);
-        let (name, label) = (part.name(), if part == Part::Key { "Key" } else { "Value" });
+        let name = part.name();
+        let label = if part == Part::Key { "Key" } else { "Value" };
         let json_url = decoded.json().map(|_| self.here().segment(format!("{name}.json")));
         let is_converted = json_url.is_some() && decoded.format != Format::Json;
         html! {

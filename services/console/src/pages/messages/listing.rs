@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use admin::offsets::LATEST;
+use admin::position::TIMESTAMP_MS_MIN;
 use protocol::access::Operation;
 
 use super::progress::Progress;
@@ -32,7 +33,8 @@ pub(crate) struct Listing<'a> {
 impl Listing<'_> {
     /// `fields` are those of the search form.
     pub(crate) async fn respond(&self, page: Page<'_>, fields: Markup) -> Outcome {
-        let (visit, topic) = (self.visit, self.topic);
+        let visit = self.visit;
+        let topic = self.topic;
         if let Err(problem) = topic.require(Operation::Read) {
             return page.problem(Some(problem)).body(Markup::default());
         }
@@ -41,10 +43,8 @@ impl Listing<'_> {
         } else {
             self.url.clone().with("tz", visit.zone_name())
         };
-        let (page, form) = (
-            page.script(CONTROLS_SCRIPT),
-            html! { div id="search" role="search" { (form::get(target, fields)) } },
-        );
+        let page = page.script(CONTROLS_SCRIPT);
+        let form = html! { div id="search" role="search" { (form::get(target, fields)) } };
         let query = match search_form::query(visit, topic) {
             Ok(query) => query,
             Err(why) => return page.error(Some(&why)).body(form),
@@ -85,7 +85,8 @@ impl Listing<'_> {
 
     /// Explains the choices that the console made for the user.
     fn notes(&self, query: &Query) -> Markup {
-        let (visit, count) = (self.visit, self.topic.partitions.len());
+        let visit = self.visit;
+        let count = self.topic.partitions.len();
         let other_ms =
             if let Start::Time(ms) = query.start { start::other_occurrence(ms, visit.zone()) } else { None };
         html! {
@@ -119,7 +120,7 @@ impl Listing<'_> {
                     span.muted.total {
                         @match query.start {
                             Start::Newest | Start::Tail => { "Newest first" }
-                            Start::Offset(_) => { "Oldest first" }
+                            Start::Offset(_) | Start::Last(_) => { "Oldest first" }
                             Start::Time(time_ms) => { "Oldest first, from " (self.visit.time(time_ms)) }
                         }
                         @if let Some(Until::Time(time_ms)) = query.until { ", until " (self.visit.time(time_ms)) }
@@ -189,7 +190,7 @@ impl Listing<'_> {
 
 /// The number in the field "From", if it is a time in milliseconds that no partition has reached as an offset.
 async fn pasted_timestamp(source: Source<'_>, query: &Query) -> Option<i64> {
-    let Start::Offset(number @ start::TIMESTAMP_MS_MIN..) = query.start else { return None };
+    let Start::Offset(number @ TIMESTAMP_MS_MIN..) = query.start else { return None };
     if !query.cursor.0.is_empty() || jiff::Timestamp::from_millisecond(number).is_err() {
         return None;
     }

@@ -10,7 +10,7 @@ use schemas::framing::SchemaId;
 use super::copy::selection;
 use crate::html::form::Field;
 use crate::messages::copy::first_records;
-use crate::messages::decode::{Choice, Evidence, Part, Schemas};
+use crate::messages::decode::{Choice, Evidence, Part, Schemas, json};
 use crate::messages::encode::Encoding;
 use crate::messages::filter::{format_bytes, parse_header};
 use crate::messages::source::Source;
@@ -49,38 +49,85 @@ struct Draft {
     notes: Vec<String>,
 }
 
+/// The list of formats for the key or the value.
+struct FormatField {
+    list: Markup,
+    selected: String,
+    has_schema: bool,
+}
+
 pub(super) async fn page(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
     let draft = match visit.param("message") {
         "" => Draft::default(),
         _ => Box::pin(Draft::of_message(&visit, &topic)).await?,
     };
-    let (page, mut warnings) = (sub_page(&visit, &topic, "Produce a message"), Vec::new());
-    let problem = match visit.is_post() {
-        true => match Box::pin(produce(&visit, &topic, &mut warnings)).await {
+    let page = sub_page(&visit, &topic, "Produce a message");
+    let mut warnings = Vec::new();
+    let mut problem = None;
+    let wants_sample = !visit.param("sample").is_empty();
+    if visit.is_post() && !wants_sample {
+        match Box::pin(produce(&visit, &topic, &mut warnings)).await {
             Ok(Some(done)) => return Ok(done),
-            result => result.err(),
-        },
-        false => None,
-    };
+            result => problem = result.err(),
+        }
+    }
+    let formats = [
+        Box::pin(format_field(&visit, &topic, Part::Key, &draft)).await,
+        Box::pin(format_field(&visit, &topic, Part::Value, &draft)).await,
+    ];
+    let mut samples = [None, None];
+    if wants_sample {
+        match Box::pin(samples_for(&visit, &topic, &formats)).await {
+            Ok(found) => samples = found,
+            Err(why) => problem = Some(why),
+        }
+    }
     let field = |name, label| Field::new(&visit, name, label);
+    let content = |part: Part, label| match &samples[part as usize] {
+        Some(sample) => field(part.name(), label).replaced(sample),
+        None => field(part.name(), label).value(&draft.texts[part as usize]),
+    };
     let key_hint = "Text may also be bytes, as `hex:00ff`. Leave it blank for a null key.";
     let headers_hint = "One `name=value` per line. A name alone has a null value.";
     let partition_hint = "Leave it blank to select the partition by the key.";
     let fields = html! {
         (form::warnings("Nothing has been produced yet.", &warnings))
         @for note in &draft.notes { p.note.warning { (widgets::sentence(note)) } }
-        (field("key", "Key").value(&draft.texts[0]).hint(key_hint).text())
-        (Box::pin(format_field(&visit, &topic, Part::Key, &draft)).await)
-        (field("value", "Value").value(&draft.texts[1]).area())
-        (Box::pin(format_field(&visit, &topic, Part::Value, &draft)).await)
+        (content(Part::Key, "Key").hint(key_hint).text())
+        (formats[0].list)
+        (content(Part::Value, "Value").area())
+        (formats[1].list)
         (field("headers", "Headers").value(&draft.headers).hint(headers_hint).area())
         (field("partition", "Partition").value(&draft.partition).hint(partition_hint).number())
-        div.row { (form::submit("Produce")) @if !warnings.is_empty() { (form::anyway("Produce anyway")) } }
+        div.row {
+            (form::submit("Produce"))
+            @if !warnings.is_empty() { (form::anyway("Produce anyway")) }
+            @if formats.iter().any(|it| it.has_schema) { button name="sample" value="on" { "Fill in a sample" } }
+        }
     };
     page.problem(problem).body(
         html! { div.card.narrow.produce { (form::post(topic.url(&visit).segment("produce"), fields)) } },
     )
+}
+
+/// A sample of the key and of the value, where the selected format is a schema.
+async fn samples_for(
+    visit: &Visit,
+    topic: &Topic,
+    formats: &[FormatField; 2],
+) -> Result<[Option<String>; 2], Problem> {
+    let mut samples = [None, None];
+    for part in Part::BOTH {
+        if let Encoding::Schema(id, message) = Encoding::parse(&formats[part as usize].selected)? {
+            let sample = registry::sample(visit, id, &part.subject(&topic.name), message).await?;
+            samples[part as usize] = Some(if part == Part::Key { sample } else { json::pretty(&sample) });
+        }
+    }
+    match samples {
+        [None, None] => Err(Problem::invalid("For a sample, select a schema as the format.")),
+        _ => Ok(samples),
+    }
 }
 
 impl Draft {
@@ -89,7 +136,8 @@ impl Draft {
         let (partition, _) = *selection.first().expect("a selection is never empty");
         let _permit = workers::reserve_reader(visit).await?;
         let mut selected = first_records(Source::uncommitted(visit, topic), partition, &selection).await?;
-        let (record, mut draft) = (selected.records.remove(0), Draft::default());
+        let record = selected.records.remove(0);
+        let mut draft = Draft::default();
         if selected.uncommitted.is_some() {
             draft.notes.push(
                 "The original belongs to an aborted or open transaction. The new message is committed."
@@ -143,8 +191,9 @@ fn header_line(header: &RecordHeader) -> Option<String> {
 }
 
 /// Offers the newest schema of the topic's subject, and the schema of the original message. The latter is the default.
-async fn format_field(visit: &Visit, topic: &Topic, part: Part, draft: &Draft) -> Markup {
-    let (name, subject) = (FORMAT_FIELDS[part as usize], part.subject(&topic.name));
+async fn format_field(visit: &Visit, topic: &Topic, part: Part, draft: &Draft) -> FormatField {
+    let name = FORMAT_FIELDS[part as usize];
+    let subject = part.subject(&topic.name);
     let submitted =
         Some(visit.param(name)).filter(|text| !text.is_empty()).and_then(|it| Encoding::parse(it).ok());
     let current = submitted.or_else(|| draft.encodings[part as usize].clone());
@@ -167,11 +216,11 @@ async fn format_field(visit: &Visit, topic: &Topic, part: Part, draft: &Draft) -
     let plain: &[_] = if part == Part::Key { &KEY_FORMATS } else { &VALUE_FORMATS };
     options.extend(plain.iter().map(|(value, label)| ((*value).to_owned(), (*label).to_owned())));
     let label = format!("Format of the {}", part.name());
-    let field =
-        Field::new(visit, name, &label).value(current.map_or(options[0].0.clone(), |it| it.to_string()));
+    let selected = current.map_or(options[0].0.clone(), |it| it.to_string());
+    let field = Field::new(visit, name, &label).value(&selected);
     let field =
         if has_schema { field.hint("With a schema, enter JSON as the list shows it.") } else { field };
-    field.select(&options)
+    FormatField { list: field.select(&options), selected, has_schema }
 }
 
 /// The values and labels for a schema: one for each Protobuf message.
@@ -199,7 +248,8 @@ async fn produce(
     topic.require(Operation::Write)?;
     let partition = Some(visit.param("partition").trim()).filter(|text| !text.is_empty());
     let partition = partition.map(|text| topic.parse_partition(text)).transpose()?;
-    let (owned, mut schemas) = (visit.clone(), registry::schemas(visit, &topic.name));
+    let owned = visit.clone();
+    let mut schemas = registry::schemas(visit, &topic.name);
     let message = workers::run(visit, move || message(&owned, &mut *schemas)).await??;
     if !visit.is_confirmed() {
         *warnings = fit::warnings(visit, topic, &message, partition).await;

@@ -1,5 +1,6 @@
 //! Parses the fields "From" and "Until": `oldest`, an offset, a duration before now, or a time.
 
+use admin::position::{Position, TIMESTAMP_MS_MIN};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -7,20 +8,22 @@ use jiff::tz::TimeZone;
 use crate::format;
 use crate::messages::read::{Start, Until};
 
-/// A smaller number is not read as a time in milliseconds. This one is in 1973.
-pub(super) const TIMESTAMP_MS_MIN: i64 = 100_000_000_000;
-
 pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, String> {
     let text = admin::pasted::name(text);
-    let time_ms = match (text.to_lowercase().as_str(), whole_number(text)) {
-        ("" | "newest" | "latest", _) => return Ok(Start::Newest),
-        ("oldest" | "earliest", _) => return Ok(Start::Offset(0)),
-        (_, Some(offset)) => return Ok(Start::Offset(offset)),
-        _ if text.starts_with('@') => admin::moment::time_ms(text)?,
-        _ => match admin::moment::duration_ms(text) {
-            Ok(ago_ms) => now_ms.saturating_sub(ago_ms.abs()),
-            Err(_) => parse_time(text, zone)?.as_millisecond(),
-        },
+    let time_ms = match whole_number(text).map(Position::Offset).or_else(|| Position::without_date(text)) {
+        None if text.is_empty() => return Ok(Start::Newest),
+        None => parse_time(text, zone)?.as_millisecond(),
+        Some(Position::Latest) => return Ok(Start::Newest),
+        Some(Position::Earliest) => return Ok(Start::Offset(0)),
+        Some(Position::Offset(offset)) => return Ok(Start::Offset(offset)),
+        Some(Position::Last(count)) => return Ok(Start::Last(count)),
+        Some(Position::Time(time_ms)) => time_ms,
+        Some(Position::Ago(ms)) => now_ms.saturating_sub(ms),
+        Some(Position::Group(_) | Position::MaxTimestamp) => {
+            return Err(format!(
+                "Only `weir consume` can start at {text}. Enter an offset, an age or a time."
+            ));
+        }
     };
     // Negative times have special meanings in ListOffsets.
     Ok(Start::Time(time_ms.max(0)))
@@ -29,6 +32,7 @@ pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, S
 pub(super) fn parse_until(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Option<Until>, String> {
     Ok(match parse(text, zone, now_ms)? {
         Start::Newest | Start::Tail => None,
+        Start::Last(_) => return Err(format!("{text} can only be a start.")),
         Start::Time(time_ms) | Start::Offset(time_ms @ TIMESTAMP_MS_MIN..) => Some(Until::Time(time_ms)),
         Start::Offset(offset) => Some(Until::Offset(offset)),
     })
@@ -100,7 +104,8 @@ mod tests {
     #[test]
     fn local_times_are_resolved_when_clocks_change() {
         let zone = TimeZone::get("Europe/Berlin").unwrap();
-        let (first, second) = (BEFORE_CHANGE_MS, BEFORE_CHANGE_MS + HOUR_MS);
+        let first = BEFORE_CHANGE_MS;
+        let second = BEFORE_CHANGE_MS + HOUR_MS;
         for (text, expected) in [
             ("2026-10-25 02:30", first),
             ("2026-10-25 02:30:00 CET", second),
@@ -115,6 +120,8 @@ mod tests {
         ] {
             assert_eq!(parse(text, &zone, second), Ok(Start::Time(expected)), "{text}");
         }
+        assert_eq!(parse("last:10", &zone, 0), Ok(Start::Last(10)));
+        assert_eq!(parse("beginning", &zone, 0), Ok(Start::Offset(0)));
         assert_eq!(parse("1,200\u{a0}", &zone, 0), Ok(Start::Offset(1200)));
         assert_eq!(parse_time("1792888200000", &zone).map(Timestamp::as_millisecond), Ok(first));
         assert_eq!(exact(first, &zone), "2026-10-25T02:30:00+02:00");

@@ -45,6 +45,20 @@ pub(super) const DELIVERY_PROBLEMS: Advice = Advice {
     button: None,
 };
 
+pub(super) const DELIVERIES_BEHIND: Advice = Advice {
+    title: "Deliveries do not keep up",
+    remedy: "Resume a paused delivery. Otherwise check its destination, or give it more tasks.",
+    command: "weir delivery list",
+    button: Some(("Show deliveries", "/deliveries")),
+};
+
+pub(super) const HEALING_BLOCKED: Advice = Advice {
+    title: "The balancer cannot heal the cluster",
+    remedy: "Remove the obstacle. The balancer then continues by itself.",
+    command: "weir cluster balancer",
+    button: Some(("Show the balancer", "/balancer")),
+};
+
 const NO_CONTROLLER: Advice = Advice {
     title: "No controller is reachable",
     remedy: "Start controllers until a majority is running. Until then, the cluster cannot elect leaders or \

@@ -6,8 +6,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use admin::Client;
+use admin::balancer::{Mode, Status};
 use admin::deliveries::{Description, State};
 use admin::groups::Listing;
+use admin::ownership::Owner;
 use metadata::{Image, Partition};
 use protocol::access::Operation;
 use protocol::history::{ProblemKind, Scope};
@@ -16,7 +18,8 @@ use protocol::messages::describe_cluster_response::Problem as Report;
 use protocol::{ErrorCode, Str};
 
 use super::advice::{
-    ABSENT_VOTERS, Advice, DELIVERIES_FAIL, DELIVERY_PROBLEMS, IDLE_GROUPS, advice, filled_in,
+    ABSENT_VOTERS, Advice, DELIVERIES_BEHIND, DELIVERIES_FAIL, DELIVERY_PROBLEMS, HEALING_BLOCKED,
+    IDLE_GROUPS, advice, filled_in,
 };
 use crate::history::History;
 use crate::pages::{deliveries, groups};
@@ -24,8 +27,6 @@ use crate::prelude::*;
 
 /// The number of affected topics, groups or nodes that a finding names.
 const SUBJECTS_MAX: usize = 5;
-/// A voter that has not caught up for this time is absent.
-const VOTER_LATE_MS: i64 = 10_000;
 /// The verdict of a group without members that has unread messages.
 const STOPPED: &str = "stopped";
 
@@ -36,6 +37,7 @@ pub(super) struct Evidence<'a> {
     pub(super) down: Vec<i32>,
     pub(super) absent_voters: Vec<(i32, Option<i64>)>,
     pub(super) deliveries: Vec<Description>,
+    pub(super) balancer: Option<Status>,
     pub(super) empty_groups: BTreeSet<Str>,
 }
 
@@ -51,14 +53,7 @@ pub(super) async fn absent_voters(client: &Client) -> Result<Vec<(i32, Option<i6
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
         return Ok(Vec::new());
     }
-    let voters = &admin::quorum::metadata_log(&response)?.current_voters;
-    // The leader reports its own clock for itself.
-    let now_ms = voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or_default();
-    // A silent voter counts as caught up until the log grows.
-    let all =
-        voters.iter().map(|it| (it.replica_id, it.last_caught_up_timestamp.min(it.last_fetch_timestamp)));
-    let late = all.filter(|(_, at_ms)| now_ms - at_ms > VOTER_LATE_MS);
-    Ok(late.map(|(id, at_ms)| (id, (at_ms >= 0).then_some(now_ms - at_ms))).collect())
+    Ok(admin::quorum::absent_voters(admin::quorum::metadata_log(&response)?))
 }
 
 /// The groups without members, if the verdicts of the problems leave that open.
@@ -73,9 +68,12 @@ pub(super) async fn empty_groups(visit: &Visit, history: &History) -> BTreeSet<S
 }
 
 pub(super) fn collect(visit: &Visit, evidence: &Evidence<'_>) -> Vec<Finding> {
-    let (image, mut problems) = (visit.unfiltered_image(), evidence.history.problems());
+    let image = visit.unfiltered_image();
+    let mut problems = evidence.history.problems();
     let offline = problems.remove(&ProblemKind::BrokerOffline).unwrap_or_default();
-    let (mut found, mut effects, mut idle) = (Vec::new(), Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut effects = Vec::new();
+    let mut idle = Vec::new();
     for (kind, mut reports) in problems {
         let caused: Vec<&Report> =
             reports.extract_if(.., |report| is_caused_by(&evidence.down, &image, kind, report)).collect();
@@ -84,6 +82,8 @@ pub(super) fn collect(visit: &Visit, evidence: &Evidence<'_>) -> Vec<Finding> {
         }
         if kind == ProblemKind::GroupBehind {
             reports.sort_by_key(|report| Reverse(groups::tone(&report.detail)));
+            let has_owner = |it: &mut &Report| Owner::of_group(&image, &it.name).is_some();
+            found.extend(deliveries_behind(visit, reports.extract_if(.., has_owner).collect()));
             let is_idle = |it: &mut &Report| it.detail == STOPPED || evidence.empty_groups.contains(&it.name);
             idle = reports.extract_if(.., is_idle).collect();
         }
@@ -96,6 +96,7 @@ pub(super) fn collect(visit: &Visit, evidence: &Evidence<'_>) -> Vec<Finding> {
     if !evidence.down.is_empty() {
         found.insert(0, nodes_down(visit, evidence, offline.first().map(|oldest| oldest.age_ms), &effects));
     }
+    found.extend(evidence.balancer.as_ref().and_then(|status| blocked_healing(visit, status)));
     found.extend(other_voters(visit, evidence));
     found.extend(failing_deliveries(visit, &evidence.deliveries));
     found.extend((!idle.is_empty()).then(|| idle_groups(visit, &idle)));
@@ -153,6 +154,9 @@ fn nodes_down(
         }
         @if voters > 0 { p { "The quorum lacks " (format::counted(voters, "controller")) ", and needs a majority." } }
         p { (remedy) }
+        @if evidence.balancer.as_ref().is_some_and(|it| it.mode >= Mode::Heal && !it.is_blocked()) {
+            p { "The " a href=(visit.url("/balancer")) { "balancer" } " shows whether and when it will move them." }
+        }
         @if visit.may_on_cluster(Operation::Alter) {
             @for id in ids.iter().take(SUBJECTS_MAX) {
                 div.row {
@@ -196,11 +200,33 @@ fn other_voters(visit: &Visit, evidence: &Evidence<'_>) -> Option<Finding> {
     (!voters.is_empty()).then_some(Finding { tone: Tone::Warning, content })
 }
 
+fn blocked_healing(visit: &Visit, status: &Status) -> Option<Finding> {
+    let obstacles = status.obstacles.iter().filter(|obstacle| obstacle.blocks_healing);
+    let content = html! {
+        (header(visit, HEALING_BLOCKED.title, None))
+        ul { @for obstacle in obstacles.take(SUBJECTS_MAX) { li { (widgets::sentence(&obstacle.to_string())) } } }
+        (remedy(visit, &HEALING_BLOCKED, ""))
+    };
+    status.is_blocked().then_some(Finding { tone: Tone::Warning, content })
+}
+
+/// The group of a paused delivery is stopped, which is no problem.
+fn deliveries_behind(visit: &Visit, mut reports: Vec<&Report>) -> Option<Finding> {
+    reports.retain(|report| report.detail != STOPPED);
+    let age_ms = reports.iter().map(|report| report.age_ms).max()?;
+    let content = html! {
+        (header(visit, DELIVERIES_BEHIND.title, Some(age_ms)))
+        (details(visit, &DELIVERIES_BEHIND, ProblemKind::GroupBehind, &reports))
+    };
+    Some(Finding { tone: Tone::Warning, content })
+}
+
+pub(super) fn needs_attention(delivery: &Description) -> bool {
+    (delivery.state > State::Starting || !delivery.problems.is_empty()) && !delivery.is_paused()
+}
+
 fn failing_deliveries(visit: &Visit, all: &[Description]) -> Option<Finding> {
-    let mut failing: Vec<_> = all
-        .iter()
-        .filter(|it| (it.state > State::Starting || !it.problems.is_empty()) && !it.is_paused())
-        .collect();
+    let mut failing: Vec<_> = all.iter().filter(|it| needs_attention(it)).collect();
     failing.sort_by_key(|delivery| Reverse(delivery.state));
     let first = failing.first()?;
     let advice = if first.state > State::Starting { DELIVERIES_FAIL } else { DELIVERY_PROBLEMS };

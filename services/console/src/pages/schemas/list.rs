@@ -7,7 +7,8 @@ use admin::registry::{Deleted, RegistryClient, RegistryError, Version};
 use futures_util::future::join_all;
 use schemas::Format;
 
-use super::{EXTERNAL_URL, describe, id_url, is_external, subject_url};
+use super::{describe, id_url, is_external, subject_url};
+use crate::config::REGISTRY_URL;
 use crate::prelude::*;
 
 const CONCURRENT_REQUESTS: usize = 10;
@@ -119,7 +120,7 @@ fn without_registry(visit: &Visit) -> Outcome {
             p { "In a cluster, give each broker an address for it:" }
             (widgets::command("weir.registry.address=HOST:8081"))
             p { "To read a registry that you already run, set:" }
-            (widgets::command(format!("{EXTERNAL_URL}=URL")))
+            (widgets::command(format!("{REGISTRY_URL}=URL")))
         }
     })
 }

@@ -7,6 +7,7 @@ use schemas::framing::SchemaId;
 
 use super::{describe, id_url, is_external, page, registry, subject_url, text, version_link};
 use crate::html::form::Field;
+use crate::messages::decode::json;
 use crate::page::Page;
 use crate::prelude::*;
 use crate::topic::Topic;
@@ -29,7 +30,8 @@ struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     async fn of_page(visit: &'a Visit) -> Result<Subject<'a>, Problem> {
-        let (registry, name) = (registry(visit)?, visit.param("subject"));
+        let registry = registry(visit)?;
+        let name = visit.param("subject");
         let versions = registry.version_states(name).await?;
         let latest = versions.iter().rfind(|(_, is_deleted)| !is_deleted).or(versions.last());
         let latest = latest.ok_or_else(|| Problem::not_found("The subject has no versions."))?.0;
@@ -69,6 +71,7 @@ impl<'a> Subject<'a> {
         };
         let mut page = page(self.visit, self.name).actions(actions).tab("Schema", self.url());
         page = page.tab("Differences", self.url().segment("differences"));
+        page = page.tab("Sample", self.url().segment("sample"));
         if self.allows(Operation::AlterConfigs) {
             page = page.menu_item("Change compatibility", self.url().segment("compatibility"));
         }
@@ -96,7 +99,8 @@ impl<'a> Subject<'a> {
     /// The versions that refer to this one, and the number of further schemas.
     async fn referrers(&self, number: i32) -> Result<(Vec<(String, i32)>, usize), String> {
         let ids = self.registry.referenced_by(self.name, Version::Number(number)).await.map_err(describe)?;
-        let (mut referrers, mut others) = (Vec::new(), ids.len().saturating_sub(REFERRERS_MAX));
+        let mut referrers = Vec::new();
+        let mut others = ids.len().saturating_sub(REFERRERS_MAX);
         let context = admin::registry::context_prefix(self.name);
         for id in ids.into_iter().take(REFERRERS_MAX) {
             match self.registry.usages(id, Some(context), Deleted::Hidden).await {
@@ -111,7 +115,8 @@ impl<'a> Subject<'a> {
 pub(super) async fn show(visit: Visit) -> Outcome {
     let subject = Subject::of_page(&visit).await?;
     let found = subject.version("version", subject.latest).await?;
-    let (name, number) = (subject.name, found.version);
+    let name = subject.name;
+    let number = found.version;
     let is_deleted = subject.versions.contains(&(number, true));
     let level = visit
         .part("Compatibility", async { subject.registry.level(Some(name)).await.map_err(describe) })
@@ -164,6 +169,29 @@ fn version_list(visit: &Visit, versions: &[(String, i32)], others: usize) -> Mar
     }
 }
 
+pub(super) async fn sample(visit: Visit) -> Outcome {
+    let subject = Subject::of_page(&visit).await?;
+    let found =
+        subject.registry.version(subject.name, Version::Number(subject.latest), Deleted::Included).await?;
+    let sample =
+        crate::messages::registry::sample(&visit, SchemaId::Number(found.id), subject.name, None).await;
+    // The form of a topic offers only the subjects without a context.
+    let topic = subject
+        .topic
+        .as_ref()
+        .filter(|it| it.allows(Operation::Write) && unqualified(subject.name) == subject.name);
+    match sample {
+        Ok(sample) => subject.page().body(html! {
+            p { "A message that is valid for version " (found.version) "." }
+            (text::block(&json::pretty(&sample)))
+            @if let Some(topic) = topic {
+                (widgets::button(topic.url(&visit).segment("produce").with("sample", "on"), "Edit and produce it"))
+            }
+        }),
+        Err(problem) => subject.page().problem(Some(problem)).body(Markup::default()),
+    }
+}
+
 pub(super) async fn differences(visit: Visit) -> Outcome {
     let subject = Subject::of_page(&visit).await?;
     if subject.versions.len() == 1 {
@@ -187,7 +215,8 @@ pub(super) async fn differences(visit: Visit) -> Outcome {
 }
 
 pub(super) async fn by_id(visit: Visit) -> Outcome {
-    let (registry, given) = (registry(&visit)?, admin::pasted::name(visit.param("id")));
+    let registry = registry(&visit)?;
+    let given = admin::pasted::name(visit.param("id"));
     let id = given.parse().ok().map(SchemaId::Number).or(Guid::parse(given).map(SchemaId::Guid));
     let id = id.ok_or_else(|| Problem::invalid("A schema id is a number or a GUID."))?;
     let context = Some(visit.param("context")).filter(|context| !context.is_empty());

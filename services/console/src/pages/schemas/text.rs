@@ -5,6 +5,7 @@ use admin::registry::{Definition, qualified};
 use schemas::Format;
 
 use super::version_link;
+use crate::pages::messages::content;
 use crate::prelude::*;
 use crate::workers;
 
@@ -41,10 +42,10 @@ pub(super) async fn schema(visit: &Visit, definition: &Definition, subject: &str
     })
 }
 
-fn block(text: &str) -> Markup {
+pub(super) fn block(text: &str) -> Markup {
     let shown = &text[..text.floor_char_boundary(BYTES_MAX)];
     html! {
-        pre.schema-text { (widgets::text(shown)) }
+        pre.schema-text { @if shown.starts_with(['{', '[']) { (content::coloured(shown)) } @else { (widgets::text(shown)) } }
         @if shown.len() < text.len() { (cut_note("weir schema show")) }
     }
 }

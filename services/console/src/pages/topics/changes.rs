@@ -2,7 +2,7 @@
 
 use admin::{pasted, topics};
 
-use super::sub_page;
+use super::{sub_page, uses};
 use crate::html::form::Field;
 use crate::prelude::*;
 use crate::settings::controls;
@@ -25,10 +25,12 @@ pub(super) async fn create(visit: Visit) -> Outcome {
         (form::submit("Create topic"))
     };
     let submit = async {
-        let (name, settings) = (pasted::name(visit.param("name")), settings(&visit)?);
+        let name = pasted::name(visit.param("name"));
+        let settings = settings(&visit)?;
         let settings: Vec<(&str, &str)> =
             settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let (partitions, replicas) = (visit.parsed("partitions")?, visit.parsed("replicas")?);
+        let partitions = visit.parsed("partitions")?;
+        let replicas = visit.parsed("replicas")?;
         topics::create(visit.client(), name, partitions.unwrap_or(-1), replicas.unwrap_or(-1), &settings)
             .await?;
         visit.done(visit.url("/topics").with("q", name), format!("Created topic {name}."))
@@ -84,14 +86,13 @@ pub(super) async fn add_partitions(visit: Visit) -> Outcome {
 
 pub(super) async fn delete(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
+    let uses = uses(&visit, &topic, "topic delete").await?;
     let fields = html! {
         p.note.bad {
             "This deletes " strong { (topic.name.as_str()) } " with all messages in its "
             (format::counted(topic.partitions.len(), "partition")) ". It cannot be undone."
-            @if topic.name.as_str() == security::SCHEMAS_TOPIC {
-                " The schema registry loses all schemas, and gives their ids to new ones."
-            }
         }
+        (uses)
         (form::confirmation(&topic.name))
         (form::danger("Delete topic"))
     };

@@ -9,7 +9,7 @@ use admin::topics;
 use protocol::access::Operation;
 
 use super::settings::Cleanup;
-use super::sub_page;
+use super::{sub_page, uses};
 use crate::messages::source::Source;
 use crate::prelude::*;
 use crate::topic::Topic;
@@ -17,6 +17,7 @@ use crate::topic::Topic;
 pub(super) async fn page(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
     topic.require(Operation::Delete)?;
+    let uses = uses(&visit, &topic, "topic delete-records").await?;
     let (indexes, subject) = match visit.param("partition") {
         "" => (topic.indexes(), "topic".to_owned()),
         text => topic.parse_partition(text).map(|index| (vec![index], format!("partition {index}")))?,
@@ -28,10 +29,12 @@ pub(super) async fn page(visit: Visit) -> Outcome {
     }
     let source = Source::uncommitted(&visit, &topic);
     let (starts, ends) = tokio::join!(source.offsets(&indexes, EARLIEST), source.offsets(&indexes, LATEST));
-    let (mut messages, mut offsets) = (0i64, Vec::new());
+    let mut messages = 0i64;
+    let mut offsets = Vec::new();
     for index in &indexes {
         let unknown = |why| Problem::unavailable(format!("Partition {index} cannot be read: {why}"));
-        let (start, end) = (starts[index].clone().map_err(unknown)?, ends[index].clone().map_err(unknown)?);
+        let start = starts[index].clone().map_err(unknown)?;
+        let end = ends[index].clone().map_err(unknown)?;
         messages = messages.saturating_add((end - start).max(0));
         offsets.push(format!("{index}:{end}"));
     }
@@ -41,6 +44,7 @@ pub(super) async fn page(visit: Visit) -> Outcome {
             @if visit.param("partition").is_empty() { (format::counted(indexes.len(), "partition")) } @else { (subject) }
             " of " strong { (topic.name.as_str()) } ", even if groups have not read them. It cannot be undone."
         }
+        (uses)
         p { "The topic, its settings, and messages that arrive from now on stay." }
         (form::hidden("partition", visit.param("partition")))
         (form::hidden("topic-id", topic.id))

@@ -1,5 +1,6 @@
 //! The list of topics with their sizes and rates.
 
+use admin::ownership::Owner;
 use futures_util::future::join;
 use protocol::Str;
 use protocol::access::{Operation, Resource, ResourceType};
@@ -9,7 +10,7 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::runtime::Handle;
 
 use super::{Health, summary};
-use crate::cells::topic_link;
+use crate::cells::{owner_badge, topic_link};
 use crate::chart::Unit;
 use crate::history::{History, Query};
 use crate::prelude::*;
@@ -27,7 +28,7 @@ const COUNTED_PARTITIONS_MAX: usize = 10_000;
 
 struct Row {
     name: Str,
-    is_internal: bool,
+    owner: Option<Owner>,
     partitions: usize,
     replicas: usize,
     health: Health,
@@ -42,14 +43,16 @@ struct Row {
 pub(super) async fn show(visit: Visit) -> Outcome {
     let queries = FIGURES.map(|(_, measure, _)| Query::latest(measure));
     // Decoding the metadata of 100,000 partitions would delay the clients of a runtime thread.
-    let (owned, runtime) = (visit.clone(), Handle::current());
+    let owned = visit.clone();
+    let runtime = Handle::current();
     let rows = workers::run_urgent(&visit, move || runtime.block_on(rows(&owned)));
     let counted = async { Ok::<_, Problem>(with_counts(&visit, rows.await??).await) };
     let (rows, history) = join(counted, History::read(visit.client(), &queries)).await;
     for why in &history.missing {
         visit.missing("Sizes and rates", why);
     }
-    let ((rows, is_counted), owned) = (rows?, visit.clone());
+    let (rows, is_counted) = rows?;
+    let owned = visit.clone();
     if rows.iter().any(|row| row.health == Health::Offline) {
         visit.missing("Sizes", "partitions without a leader are not counted");
     }
@@ -93,9 +96,10 @@ async fn with_counts(visit: &Visit, mut rows: Vec<Row>) -> (Vec<Row>, bool) {
 async fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
     // `Client::metadata` would keep all partitions in the client's cache.
     let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+    let image = visit.unfiltered_image();
     let row = |topic: MetadataResponseTopic| Row {
+        owner: Owner::of_topic(&image, topic.name.as_deref().unwrap_or_default()),
         name: topic.name.unwrap_or_default().detached(),
-        is_internal: topic.is_internal,
         partitions: topic.partitions.len(),
         replicas: topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
         health: topic.partitions.iter().map(Health::of).min().unwrap_or(Health::Offline),
@@ -105,7 +109,7 @@ async fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
         figures: Default::default(),
     };
     let mut rows: Vec<Row> = visit.client().call(&request).await?.topics.into_iter().map(row).collect();
-    rows.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
+    rows.sort_by(|a, b| (a.owner.is_some(), &a.name).cmp(&(b.owner.is_some(), &b.name)));
     Ok(rows)
 }
 
@@ -129,7 +133,7 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
     let name = |row: &Row| {
         html! {
             (topic_link(visit, &row.name))
-            @if row.is_internal { " " (widgets::badge(Tone::Neutral, "internal")) }
+            (owner_badge(row.owner.as_ref()))
         }
     };
     let partitions = |row: &Row| {

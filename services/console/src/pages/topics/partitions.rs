@@ -36,7 +36,8 @@ impl Row<'_> {
 
 pub(super) async fn show(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
-    let (source, indexes) = (Source::uncommitted(&visit, &topic), topic.indexes());
+    let source = Source::uncommitted(&visit, &topic);
+    let indexes = topic.indexes();
     let queries = CHARTED.map(|measure| Query::whole(measure, &topic.name));
     let (starts, ends, sizes, history) = join4(
         source.offsets(&indexes, EARLIEST),
@@ -158,7 +159,7 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
             }))
             .column(numbers("Local start", format::count, |row: &Row<'a>| Some(row.tier()?.local_start)));
     }
-    if !topic.is_internal && topic.allows(Operation::Delete) {
+    if topic.owner.is_none() && topic.allows(Operation::Delete) {
         table = table.column(Column::number("Actions", empty));
     }
     table.render()
