@@ -69,7 +69,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries functions aws console mirror-long upgrade differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults balancer frameworks deliveries functions aws console mirror-long upgrade differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
@@ -89,6 +89,9 @@ fuzz: ## cargo-fuzz on every decoder, SECONDS_PER_TARGET=60 each (needs a nightl
 
 faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, with SEED=n (needs root)
 	FAULTS=$(or $(FAULTS),60) FAULTS_SEED=$(or $(SEED),$(shell date +%s)) cargo test --release --locked --workspace --test faults -- --nocapture
+
+balancer: build ## run the long tests of healing, balancing and a rolling restart on six nodes
+	BALANCER=long cargo test --release --locked --workspace --test cluster balancer -- --test-threads 1
 
 frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, MirrorMaker, Flink and Spark
 	@tests/frameworks/engines.sh install
@@ -126,9 +129,9 @@ target/released/%/weir: | deps
 differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000 random requests, with SEED=n
 	DIFFERENTIAL=kafka DIFFERENTIAL_REQUESTS=$(or $(REQUESTS),20000) DIFFERENTIAL_SEED=$(or $(SEED),1) cargo test --release --locked --workspace --test differential
 
-k8s: build test-deps ## test the chart on a real Kubernetes under load (needs root; the first run installs Kubernetes)
+k8s: build test-deps ## test the chart on a real Kubernetes under load, or only SCENARIO=scales (needs root; the first run installs Kubernetes)
 	@tests/k8s/tools.sh cluster
-	cargo test --release --locked --workspace --test kubernetes -- --ignored --nocapture
+	cargo test --release --locked --workspace --test kubernetes -- --ignored --nocapture --test-threads 1 $(SCENARIO)
 
 kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"

@@ -15,6 +15,7 @@ use crate::settings::Settings;
 
 mod access;
 pub mod aws_apis;
+pub mod cluster_balancer;
 pub(crate) mod deliveries;
 pub(crate) mod http_port;
 pub(crate) mod schema_registry;
@@ -55,12 +56,13 @@ impl Services {
         broker: &BrokerServer,
         reboots: Arc<Notify>,
     ) -> Result<(), NodeError> {
-        let store = aws_apis::attach(broker, reboots);
+        let balancer = cluster_balancer::attach(broker, balancer::Broken::default());
+        let store = aws_apis::attach(broker, balancer, reboots);
         let registry = schema_registry::registry_of(broker, registry::Threads::Separate);
         if let Some(registry) = &registry {
             validation::attach(broker, registry);
             deliveries::attach(broker, registry);
-            schema_registry::serve(broker, registry, self.has_dev_registry).await?;
+            schema_registry::serve(broker, registry, self.has_dev_registry, &store.registry_port).await?;
         }
         if let Some(config) = self.console {
             web_console::serve_on_broker(host, config, broker, registry);

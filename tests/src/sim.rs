@@ -84,6 +84,7 @@ pub type ActiveLog = Arc<Mutex<BTreeMap<i32, Vec<i32>>>>;
 /// What is broken on purpose, to see that it is noticed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Broken {
+    pub balancer: balancer::Broken,
     pub broker: broker::Broken,
     pub controller: controller::decide::Broken,
     /// Brokers are not configured to flush, although `Layout::flushes` is set.
@@ -97,6 +98,9 @@ pub struct Broken {
 pub struct Layout {
     pub controllers: i32,
     pub brokers: i32,
+    /// If it is not 0, a broker is in the rack `r{id % racks}`.
+    pub racks: i32,
+    pub runs_balancer: bool,
     /// The voters live in the quorum's log: at first c1 to c3, the others observe. Otherwise `controller.quorum.voters` names all of
     /// them.
     pub changes_voters: bool,
@@ -320,8 +324,7 @@ impl Cluster {
         }));
     }
 
-    /// Starts the broker's program on a machine that is up.
-    pub fn run_broker(&self, id: i32) {
+    fn broker_config(&self, id: i32) -> BrokerConfig {
         let named = |(id, address): (i32, String)| match self.layout.changes_voters {
             true => address,
             false => format!("{id}@{address}"),
@@ -355,12 +358,20 @@ impl Cluster {
             .chain(expiring)
             .chain(self.layout.settings)
             .map(|(name, value)| (*name, value.replace("{id}", &id.to_string())));
+        let rack = id.checked_rem(self.layout.racks).map(|rack| ("broker.rack", format!("r{rack}")));
         let settings: BTreeMap<String, String> =
-            own.into_iter().chain(shared).map(|(name, value)| (name.to_owned(), value)).collect();
+            own.into_iter().chain(rack).chain(shared).map(|(name, value)| (name.to_owned(), value)).collect();
         let configs = Configs::parse(config::server(), &settings).expect("the settings are well-formed");
         let mut config = BrokerConfig::from_server(configs).expect("the settings are a broker's");
         config.cluster_id = Some(CLUSTER_ID.into());
         config.broken = self.broken.broker;
+        config
+    }
+
+    /// Starts the broker's program on a machine that is up.
+    pub fn run_broker(&self, id: i32) {
+        let mut config = self.broker_config(id);
+        let balancer = self.layout.runs_balancer.then_some(self.broken.balancer);
         let endpoint = |all: ControllerEndpoints, (id, at): &(i32, String)| match self.layout.changes_voters {
             true => all.bootstrap(at),
             false => all.address(*id, at),
@@ -376,6 +387,13 @@ impl Cluster {
                 Ok(broker) => broker,
                 Err(error) => return lock().failed.push((id, error.to_string())),
             };
+            if let Some(broken) = balancer {
+                node::aws_apis::attach(
+                    &broker,
+                    node::cluster_balancer::attach(&broker, broken),
+                    Arc::default(),
+                );
+            }
             lock().brokers.insert(id, Arc::clone(&broker));
             let why = broker.failed().await;
             lock().failed.push((id, why));

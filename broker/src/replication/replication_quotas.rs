@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use host::{Clock, Instant, Mutex};
-use metadata::Image;
+use metadata::{Image, balancer};
 use protocol::config::{Configs, Value};
 
 use metadata::config_layers::ConfigLayers;
@@ -28,6 +28,8 @@ const UNLIMITED: u64 = u64::MAX;
 pub struct ReplicationQuotas {
     pub leader: Throttle,
     pub follower: Throttle,
+    /// Throttles the replicas that the balancer moves to this broker. It has a limit only during such moves.
+    pub balancer: Throttle,
     /// Throttles moves between the log dirs of this broker.
     pub log_dir_moves: Throttle,
 }
@@ -54,6 +56,7 @@ impl ReplicationQuotas {
         ReplicationQuotas {
             leader: between_brokers(),
             follower: between_brokers(),
+            balancer: between_brokers(),
             log_dir_moves: throttle(
                 "alter.log.dirs.replication.quota.window.num",
                 "alter.log.dirs.replication.quota.window.size.seconds",
@@ -69,7 +72,15 @@ impl ReplicationQuotas {
         };
         self.leader.set_limit(limit("leader.replication.throttled.rate"));
         self.follower.set_limit(limit("follower.replication.throttled.rate"));
-        self.log_dir_moves.set_limit(limit("replica.alter.log.dirs.io.max.bytes.per.second"));
+        let mut moves = balancer::moves(&image.configs);
+        moves.retain(|_, note| note.receivers().any(|id| id == node_id));
+        let of_balancer = |is_local: bool| match moves.values().any(|it| it.log_dir.is_some() == is_local) {
+            true => limit(balancer::RATE),
+            false => UNLIMITED,
+        };
+        self.balancer.set_limit(of_balancer(false));
+        let of_operator = limit("replica.alter.log.dirs.io.max.bytes.per.second");
+        self.log_dir_moves.set_limit(of_operator.min(of_balancer(true)));
     }
 }
 

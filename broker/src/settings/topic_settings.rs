@@ -98,6 +98,8 @@ pub struct TopicSettings {
     pub leader_throttled: ThrottledPartitions,
     /// `follower.replication.throttled.replicas`
     pub follower_throttled: ThrottledPartitions,
+    /// The partitions that the balancer moves to this broker.
+    pub balancer_throttled: Vec<i32>,
     /// `weir.mirror`: the mirror that writes this topic; None for an ordinary topic.
     pub mirror: Option<Str>,
     /// `weir.mirror.end`
@@ -138,6 +140,7 @@ impl TopicSettings {
 
 /// Reads the values of one topic as numbers.
 struct Lookup<'a> {
+    image: &'a Image,
     internal: Option<InternalTopic>,
     topic: TopicConfigs<'a>,
     broker: ConfigLayers<'a>,
@@ -148,6 +151,7 @@ struct Lookup<'a> {
 impl<'a> Lookup<'a> {
     fn new(image: &'a Image, server: &'a Configs, node_id: i32, topic: &str) -> Lookup<'a> {
         Lookup {
+            image,
             internal: InternalTopic::of(topic),
             topic: TopicConfigs::new(image, server, node_id, topic),
             broker: ConfigLayers::new(image, server, node_id),
@@ -231,6 +235,7 @@ impl<'a> Lookup<'a> {
             checks_fetched_crcs: self.is_on("weir.fetch.check.crcs"),
             leader_throttled: self.throttled("leader.replication.throttled.replicas"),
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),
+            balancer_throttled: self.moved_here(topic),
             mirror: self.mirror(),
             copy_end: CopyEnd::parse(&self.text(TOPIC_END)),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
@@ -244,6 +249,12 @@ impl<'a> Lookup<'a> {
     fn mirror(&self) -> Option<Str> {
         let name = self.topic.own()?.get(TOPIC_MIRROR).filter(|name| !name.is_empty())?;
         self.internal.is_none().then(|| name.clone())
+    }
+
+    fn moved_here(&self, topic: &str) -> Vec<i32> {
+        let mut moves = metadata::balancer::moves_of(&self.image.configs, topic);
+        moves.retain(|_, note| note.added().any(|id| id == self.node_id));
+        moves.into_keys().collect()
     }
 
     fn throttled(&self, name: &str) -> ThrottledPartitions {

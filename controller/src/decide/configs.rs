@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::Values;
 use metadata::deliveries::Author;
 use metadata::documents::RUN_TIME_SETTINGS;
-use metadata::{ConfigResource, Record, ResourceType};
+use metadata::ownership::Requirement;
+use metadata::{ConfigResource, Record, ResourceType, balancer};
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
@@ -71,7 +72,9 @@ pub(super) fn cluster_value(context: &Context<'_>, name: &str) -> Str {
 fn topic_value(context: &Context<'_>, topic: &str, name: &str) -> Str {
     let own = context.image.configs.value(&ConfigResource::topic(topic), name);
     let definition = config::topic().get(name).expect("a topic config of Kafka");
-    catalog::topic_value(context, own, definition).0.unwrap_or_default()
+    let value = catalog::topic_value(context, own, definition).0.unwrap_or_default();
+    let required = Requirement::unmet(Requirement::of_topic(context.image, topic), name, &value);
+    required.filter(|_| own.is_none()).map_or(value, |it| Str::from(it.value()))
 }
 
 /// The configs of a new topic, by name; an error if one is unknown or out of range. An internal topic always gets the
@@ -106,7 +109,9 @@ fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) 
     let features = &context.image.features;
     let of_2 =
         OF_WEIR_VERSION_2.into_iter().find(is_set).or_else(|| validation_configs::added(values, present));
-    let of_3 = OF_WEIR_VERSION_3.into_iter().find(is_set);
+    let of_balancer =
+        values.keys().map(Str::as_str).filter(|name| name.starts_with(balancer::SETTINGS_PREFIX));
+    let of_3 = of_balancer.chain(OF_WEIR_VERSION_3).find(is_set);
     let (name, level) = match (of_2, of_3) {
         (_, Some(name)) if !features.has_weir_formats_3() => (name, 3),
         (Some(name), _) if !features.has_weir_formats_2() => (name, 2),
@@ -203,6 +208,9 @@ pub fn incremental_alter_configs_by(
                 return Err(Refusal::new(ErrorCode::UnknownServerError, ""));
             }
             let changes = incremental_changes(context, &resource, &requested.configs)?;
+            if !request.force {
+                super::ownership::check_configs(context.image, &resource, &changes)?;
+            }
             match author.filter(|_| resource.kind == ResourceType::DELIVERY) {
                 Some(author) => super::deliveries::alter(context, &resource, &changes, author),
                 None => alter(context, &resource, changes),
@@ -241,7 +249,10 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
                 present.into_iter().flat_map(|v| v.keys()).map(|name| (name.clone(), None)).collect();
             // In Kafka these are in the properties file, so this request keeps them.
             changes.retain(|name, _| !RUN_TIME_SETTINGS.contains(&name.as_str()));
+            // Without its stored mode, an upgraded cluster would start to move replicas.
+            changes.remove(balancer::MODE);
             changes.extend(named.clone());
+            super::ownership::check_configs(context.image, &resource, &changes)?;
             alter(context, &resource, changes)
         });
         let (error_code, error_message) = code_and_message(&result);
@@ -361,6 +372,7 @@ pub(super) fn alter(
 ) -> Result<Vec<Record>, Refusal> {
     keep_cleanup_policy(context, resource, &mut changes)?;
     check_min_isr(context, resource, &changes)?;
+    check_balancer_scope(resource, &changes)?;
     check_lengths(changes.values().flatten())?;
     let present = context.image.configs.values(resource).map(|v| Values::clone(v)).unwrap_or_default();
     let mut values = present.clone();
@@ -416,6 +428,17 @@ fn check_min_isr(context: &Context<'_>, resource: &ConfigResource, changes: &Cha
         ConfigResource { kind: ResourceType::BROKER, name } if name.is_empty() && change.is_none() => {
             invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
         }
+        _ => Ok(()),
+    }
+}
+
+/// Any broker may run the balancer, so only its throttle can differ between brokers.
+fn check_balancer_scope(resource: &ConfigResource, changes: &Changes) -> Result<(), Refusal> {
+    let mut set = changes.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name.as_str());
+    match set.find(|name| name.starts_with(balancer::SETTINGS_PREFIX) && *name != balancer::RATE) {
+        Some(name) if resource.kind == ResourceType::BROKER && !resource.name.is_empty() => Err(
+            Refusal::new(ErrorCode::InvalidConfig, format!("{name} can be set only for the whole cluster.")),
+        ),
         _ => Ok(()),
     }
 }

@@ -193,9 +193,13 @@ fn elect_leader(
 
 /// Elects preferred leaders (`auto.leader.rebalance.enable`). The result is true if more work may remain.
 pub fn balance_leaders(context: &Context<'_>) -> Decision<bool> {
+    let slow = metadata::balancer::slow_broker(&context.image.configs);
     let is_live = |id| context.image.cluster.is_active(id);
     for_each_partition(context, |topic, index, partition| {
         let preferred = partition.preferred_leader();
+        if slow == Some(preferred) {
+            return None;
+        }
         if partition.leader == preferred || !is_live(preferred) || !partition.isr.contains(&preferred) {
             return None;
         }

@@ -20,6 +20,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str};
 
+use super::balancer::{without, yield_to_operator};
 use super::elections::Rules;
 use super::partition_change::Election;
 use super::topics::check_assignment;
@@ -40,13 +41,18 @@ pub fn alter_partition_reassignments(
     let mut responses = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
+        let mut accepted = Vec::new();
         for target in &topic.partitions {
             let result = alter(context, &topic.name, target, request.allow_replication_factor_change);
             let (error_code, error_message) = code_and_message(&result);
+            if result.is_ok() {
+                accepted.push((target.partition_index, target.replicas.as_deref()));
+            }
             records.extend(result.ok().flatten());
             let partition_index = target.partition_index;
             partitions.push(ReassignablePartitionResponse { partition_index, error_code, error_message });
         }
+        records.extend(yield_to_operator(context, &topic.name, &accepted));
         responses.push(ReassignableTopicResponse { name: topic.name.clone(), partitions });
     }
     let response = AlterPartitionReassignmentsResponse {
@@ -89,11 +95,6 @@ fn reassign(
         let message = format!("The replication factor is changed from {before} to {}", target.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
-    let without = |ids: &[i32], others: &[i32]| {
-        let mut rest: Vec<i32> = ids.iter().copied().filter(|id| !others.contains(id)).collect();
-        rest.sort_unstable();
-        rest
-    };
     let is_live = |id| context.image.cluster.is_active(id);
     let mut change = Rules::of(context, topic).change(context, (topic.id, index, partition), &is_live);
     change.removing = without(&partition.replicas, target);

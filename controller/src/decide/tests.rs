@@ -1,6 +1,7 @@
 //! A small test cluster without a quorum. Decisions are applied immediately.
 #![allow(clippy::unwrap_used)]
 
+mod balancer_steps;
 mod brokers;
 mod configs;
 mod delegation_tokens;

@@ -47,6 +47,8 @@ pub fn create_topics(
                 created.push(topic.name.clone());
                 let response = new.response(context, topic, may_describe_configs(&topic.name));
                 records.extend(new.records);
+                let explicit = topic.assignments.iter().map(|it| (it.partition_index, true));
+                records.extend(super::balancer::mark_explicit(context, &topic.name, explicit));
                 response
             }
             Err(refusal) => CreatableTopicResult {

@@ -47,6 +47,9 @@ pub fn update_features(
     for update in &request.feature_updates {
         records.extend(update_one(context, update, &levels, version, members)?);
     }
+    if !context.image.features.has_weir_formats_3() && levels.get(WEIR_VERSION).is_some_and(|it| *it >= 3) {
+        records.extend(super::balancer::mode_of_upgraded_cluster(context));
+    }
     if request.validate_only {
         records.clear();
     }

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Weak};
 
 use aws::{Condition, ListenerConfig, LocalBroker, Store};
+use balancer::Balancer;
 use broker::Broker;
 use broker::cluster::metadata_cache::MetadataCache;
 use gateway::Links;
@@ -40,7 +41,8 @@ pub(super) fn check(server: &Configs) -> Result<(), NodeError> {
 }
 
 /// Until the first call or reshard, this costs one task that waits. `reboots` is notified when a user reboots the broker.
-pub fn attach(broker: &Arc<Broker>, reboots: Arc<Notify>) -> Arc<Store> {
+/// The calls to the `balancer` arrive in the same field.
+pub fn attach(broker: &Arc<Broker>, balancer: Option<Arc<Balancer>>, reboots: Arc<Notify>) -> Arc<Store> {
     let (host, config, properties) = (&broker.host, &broker.config, broker.config.properties());
     let local = Local {
         broker: Arc::downgrade(broker),
@@ -58,9 +60,13 @@ pub fn attach(broker: &Arc<Broker>, reboots: Arc<Notify>) -> Arc<Store> {
         properties,
         audit_log: config.audit_log.clone(),
         caught_up: Default::default(),
+        registry_port: Default::default(),
     });
     let (called, sealing) = (Arc::clone(&store), Arc::clone(&store));
-    broker.set_service_calls(Box::new(move |cx, call| Arc::clone(&called).call(cx, call)));
+    broker.set_service_calls(Box::new(move |cx, call| {
+        let reply = balancer.as_ref().and_then(|balancer| balancer.call(&cx, &call));
+        reply.unwrap_or_else(|| Arc::clone(&called).call(cx, call))
+    }));
     host.spawn_restarting("shard sealer", move || Arc::clone(&sealing).seal_shards());
     store
 }
@@ -164,6 +170,15 @@ impl LocalBroker for Local {
     fn durable_end(&self, partition: PartitionId) -> BoxFuture<'_, Option<i64>> {
         let replica = self.broker.upgrade().and_then(|broker| broker.replicas.find(partition));
         Box::pin(async move { Some(replica?.durable_end().await?.0) })
+    }
+
+    fn formatted_ms(&self) -> BoxFuture<'_, Option<i64>> {
+        Box::pin(async move {
+            let dir = Arc::clone(self.broker.upgrade()?.log_dirs.all().find(|dir| dir.is_usable())?);
+            let path = dir.files.path().join("meta.properties");
+            let job = dir.disk.read_slow(move |fs| fs.open(&path, host::OpenMode::Read)?.modified_ms());
+            dir.unless_stalled(job).await?.ok()?.ok()
+        })
     }
 
     fn is_ready(&self) -> bool {

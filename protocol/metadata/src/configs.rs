@@ -36,6 +36,8 @@ impl ResourceType {
     pub const SERVICE_STATE: ResourceType = ResourceType(103);
     pub const ACCESS_KEY: ResourceType = ResourceType(104);
     pub const STREAM: ResourceType = ResourceType(105);
+    /// The notes of the `balancer`. Clients cannot read or change these resources.
+    pub const BALANCER: ResourceType = ResourceType(109);
     /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
     pub const DELETED_TOPICS: ResourceType = ResourceType(110);
 }

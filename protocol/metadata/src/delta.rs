@@ -241,7 +241,9 @@ impl Delta {
         if self.base.topics.by_id(id).is_some() {
             self.changes.removed_topics.insert(id);
         }
-        for configs in [ConfigResource::topic(&topic.name), DocumentKind::Stream.resource(&topic.name)] {
+        let name = &topic.name;
+        let notes = crate::balancer::notes_of(name);
+        for configs in [ConfigResource::topic(name), DocumentKind::Stream.resource(name), notes] {
             if Arc::make_mut(&mut self.image.configs).remove(&configs) {
                 self.changes.configs.insert(configs);
             }

@@ -89,6 +89,7 @@ async fn serve_cluster(request: &Request, path: &[&str], is_v2: bool) -> Result<
             Ok(operations::receipt(request, &Box::pin(configurations::apply(request)).await?))
         }
         ("PUT", ["storage"] | ["nodes", "storage"]) => Box::pin(operations::grow(request)).await,
+        ("PUT", ["rebalancing"]) => Box::pin(operations::update_rebalancing(request)).await,
         ("PUT", ["reboot-broker"]) => Box::pin(operations::reboot(request)).await,
         (method, path) => reject(method, path),
     }
@@ -111,7 +112,7 @@ fn reject<T>(method: &str, path: &[&str]) -> Result<T> {
             (_, ["security" | "connectivity" | "monitoring"]) => upgrade("--values FILE"),
             (_, ["scram-secrets"]) => "`weir user set`".to_owned(),
             (_, ["policy"]) => "`weir acl import`".to_owned(),
-            (_, ["rebalancing" | "topic-reassignments", ..]) => "`weir cluster rebalance`".to_owned(),
+            (_, ["topic-reassignments", ..]) => "`weir cluster rebalance`".to_owned(),
             (_, ["replication", ..]) => "`weir mirror create`".to_owned(),
             _ => return Kind::Invalid.fail(
                 "Weir does not support this operation; its manual lists the others under \"AWS operations\"",

@@ -20,6 +20,8 @@ pub(crate) enum Work {
     Grow {
         gib: i64,
     },
+    /// With MSK's status.
+    Rebalance(String),
     /// With the epoch of the broker before it.
     Reboot {
         broker: i32,
@@ -65,7 +67,7 @@ impl OperationLog {
     }
 
     pub(crate) fn add(&self, id: &str, work: Work, started_ms: i64) -> Fields {
-        let ended_ms = matches!(work, Work::Configure(_)).then_some(started_ms);
+        let ended_ms = matches!(work, Work::Configure(_) | Work::Rebalance(_)).then_some(started_ms);
         self.append(OPERATION, &json!(Entry { id: id.to_owned(), work, started_ms, ended_ms, error: None }))
     }
 

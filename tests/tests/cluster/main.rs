@@ -1,6 +1,7 @@
 //! Tests of several real nodes: failover, the quorum, log directories, racks and quotas.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stderr, clippy::unwrap_used)]
 
+mod balancer;
 mod disasters;
 mod failover;
 mod log_dirs;

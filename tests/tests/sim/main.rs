@@ -19,6 +19,7 @@ mod producer;
 mod registry;
 mod replication_throttle;
 mod restore;
+mod self_healing;
 mod service_faults;
 mod share_and_streams;
 mod tiered_cases;

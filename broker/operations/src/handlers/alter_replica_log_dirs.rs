@@ -26,7 +26,8 @@ pub async fn handle(
     cx: Context,
     request: AlterReplicaLogDirsRequest,
 ) -> Reply<AlterReplicaLogDirsResponse> {
-    if !cx.allowed(Operation::Alter, Resource::CLUSTER) {
+    let client_id = cx.client_id.as_deref().filter(|_| request.stray_action == 0);
+    if !cx.allowed(metadata::balancer::permission(client_id, Operation::Alter), Resource::CLUSTER) {
         return Reply::Now(refused(&request));
     }
     if request.stray_action != 0 {

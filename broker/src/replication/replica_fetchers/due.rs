@@ -33,7 +33,7 @@ impl DueList {
     pub(super) async fn update(&mut self, context: &FetcherContext, fetcher: &Fetcher, age_max: Duration) {
         let now = context.host.clock().now();
         let basis = (fetcher.version(), context.metadata.current().end_offset);
-        let is_exceeded = context.quotas.follower.is_exceeded();
+        let is_exceeded = context.quotas.follower.is_exceeded() || context.quotas.balancer.is_exceeded();
         let is_current = basis == self.basis && now < self.expires && !is_exceeded;
         if is_current && self.update_changed(context, fetcher).await.is_some() {
             return;
@@ -117,11 +117,10 @@ async fn position(
     Some(position)
 }
 
-/// Whether the partition's records count against the follower throttle.
+/// Whether the partition's records count against a throttle that is exceeded.
 fn is_throttled(context: &FetcherContext, partition: &Partition) -> bool {
-    let settings = || {
-        let image = context.metadata.current();
-        partition.settings(&image, &context.server, context.node_id)
-    };
-    context.quotas.follower.is_limited() && settings().follower_throttled.contains(partition.id.partition)
+    let settings = partition.settings(&context.metadata.current(), &context.server, context.node_id);
+    let index = partition.id.partition;
+    settings.follower_throttled.contains(index) && context.quotas.follower.is_exceeded()
+        || settings.balancer_throttled.contains(&index) && context.quotas.balancer.is_exceeded()
 }

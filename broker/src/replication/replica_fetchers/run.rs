@@ -226,8 +226,12 @@ async fn follow(context: &FetcherContext, item: &FetchItem, data: PartitionData)
     let image = context.metadata.current();
     let settings = partition.settings(&image, &context.server, context.node_id);
     let records = data.records.unwrap_or_default().to_bytes();
+    let bytes = records.as_ref().map_or(0, |records| records.len() as u64);
     if settings.follower_throttled.contains(partition.id.partition) {
-        context.quotas.follower.record(records.as_ref().map_or(0, |records| records.len() as u64));
+        context.quotas.follower.record(bytes);
+    }
+    if settings.balancer_throttled.contains(&partition.id.partition) {
+        context.quotas.balancer.record(bytes);
     }
     let replicated = Replicated {
         leader_epoch: followed.leader_epoch,

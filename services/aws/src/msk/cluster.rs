@@ -1,8 +1,11 @@
 //! Describes the cluster, its nodes and its listeners.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use metadata::balancer::Mode;
 use metadata::{Endpoint, Image};
+use protocol::calendar::in_utc;
 use protocol::config::for_listener;
 use serde_json::{Value, json};
 use wire::{Operation, SecurityProtocol};
@@ -13,12 +16,16 @@ use crate::deliveries::merge;
 use crate::error::Result;
 use crate::operation_log::{OperationLog, Work};
 use crate::request::{Api, Request};
+use crate::store::{Document, set};
 use crate::{configurations, tags};
 
 const INSTANCE_TYPE: &str = "weir.broker";
 const BOOTSTRAP: &str = "bootstrapBrokerString";
 /// As in MSK.
 const BOOTSTRAP_BROKERS_MAX: usize = 3;
+/// The document with the creation time, and its field.
+const CREATED: &str = "created";
+const STORE_WAIT: Duration = Duration::from_secs(2);
 
 /// The listeners of this broker. That for other brokers counts only if it is the only one.
 fn client_listeners<'a>(request: &Request, image: &'a Image) -> Vec<&'a Endpoint> {
@@ -111,12 +118,30 @@ fn provisioned(request: &Request, image: &Image, progress: &Progress) -> Value {
         "currentBrokerSoftwareInfo": software(request, image),
         "enhancedMonitoring": "DEFAULT",
         "numberOfBrokerNodes": image.cluster.brokers().count(),
+        "rebalancing": {"status": if operations::balancer_mode(request, image) == Mode::Balance { "ACTIVE" } else { "PAUSED" }},
         "storageMode": if store.server.string("weir.remote.storage.url").is_empty() { "LOCAL" } else { "TIERED" },
     })
 }
 
+/// The metadata has no such time. The first broker that is asked stores when it was formatted, so that all report the same.
+async fn created_ms(request: &Request) -> i64 {
+    let store = &request.user.store;
+    let stored = |image: &Image| Document::other(image, CREATED).json::<Option<i64>>(CREATED);
+    if let Some(time_ms) = stored(&store.image()) {
+        return time_ms;
+    }
+    let own = store.broker.formatted_ms().await.unwrap_or(request.now_ms());
+    let decide = &mut |image: &Image| {
+        Ok(Document::other(image, CREATED).change([set(CREATED, stored(image).unwrap_or(own))].into()))
+    };
+    // The next request tries again.
+    let _ = store.host.clock().timeout(STORE_WAIT, Box::pin(store.update(decide))).await;
+    stored(&store.image()).unwrap_or(own)
+}
+
 pub(super) async fn describe(request: &Request, is_v2: bool) -> Result<Value> {
     let (progress, image) = (Progress::read(request).await?, request.image());
+    let created_ms = Box::pin(created_ms(request)).await;
     let (log, active) =
         (OperationLog::read(&image), progress.entries.iter().rfind(|entry| entry.ended_ms.is_none()));
     let state = match active.map(|entry| &entry.work) {
@@ -133,6 +158,7 @@ pub(super) async fn describe(request: &Request, is_v2: bool) -> Result<Value> {
     let mut json = json!({
         "clusterArn": cluster_arn(request),
         "clusterName": request.user.store.server.string("weir.aws.cluster.name"),
+        "creationTime": in_utc(created_ms),
         "currentVersion": log.version(),
         "state": state,
         "activeOperationArn": active.map(|entry| operations::arn_of(request, &entry.id)),

@@ -6,6 +6,7 @@ use admin::restarts;
 use admin::service::{self, Reboot, reply_in};
 use futures_util::future::join_all;
 use metadata::Image;
+use metadata::balancer::{MODE, Mode};
 use metadata::config_layers::TopicConfigs;
 use metadata::documents::{Fields, Transaction};
 use protocol::calendar::in_utc;
@@ -97,7 +98,7 @@ impl Progress {
         age_ms: i64,
     ) -> Option<std::result::Result<(), String>> {
         let is_done = match entry.work {
-            Work::Configure(_) => true,
+            Work::Configure(_) | Work::Rebalance(_) => true,
             Work::Reboot { broker, epoch } => {
                 let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
                 image.cluster.broker(broker).is_some_and(|it| it.epoch != epoch && it.is_active())
@@ -181,6 +182,9 @@ fn entry_json(request: &Request, broker: &str, entry: &Entry) -> Value {
             "UPDATE",
             json!({"brokerEBSVolumeInfo": [{"kafkaBrokerNodeId": broker, "volumeSizeGB": gib}]}),
         ),
+        Work::Rebalance(status) => {
+            ("UPDATE_REBALANCING", "UPDATE", json!({"rebalancing": {"status": status}}))
+        }
         Work::Reboot { .. } => ("REBOOT_NODE", "REBOOT", json!({})),
     };
     let state =
@@ -250,6 +254,24 @@ pub(super) async fn grow(request: &Request) -> Result<Value> {
     }
     let defaults = [set("weir.storage.autoscaling.min.bytes", gib * GIB)].into();
     Ok(receipt(request, &start(request, version, Work::Grow { gib }, defaults).await?))
+}
+
+pub(super) fn balancer_mode(request: &Request, image: &Image) -> Mode {
+    Mode::of(image, &request.user.store.layers(image).value(MODE).to_string())
+}
+
+/// As in MSK, a cluster whose rebalancing is paused still heals.
+pub(super) async fn update_rebalancing(request: &Request) -> Result<Value> {
+    request.user.check_cluster(Operation::AlterConfigs)?;
+    let version = request.get("currentVersion").any_text()?;
+    let status = request.get("rebalancing").get("status").any_text()?;
+    let mode = match status {
+        "ACTIVE" => Mode::Balance,
+        "PAUSED" => balancer_mode(request, &request.image()).min(Mode::Heal),
+        _ => return Kind::Invalid.fail("rebalancing.status must be ACTIVE or PAUSED"),
+    };
+    let work = Work::Rebalance(status.to_owned());
+    Ok(receipt(request, &start(request, version, work, [set(MODE, mode.name())].into()).await?))
 }
 
 /// From the image, because the user may not see all topics.
