@@ -36,10 +36,12 @@ mod remote_reads;
 mod role;
 mod settings;
 mod tiers;
+mod traffic;
 mod transactions;
 pub mod waiters;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
@@ -72,6 +74,7 @@ pub use relocation::{LogCopy, Relocated, RelocationError};
 pub use role::{Registration, Role};
 pub use settings::CachedSettings;
 pub use tiers::RemoteStatus;
+pub use traffic::RecentTraffic;
 
 /// The services and settings of the broker that a partition uses.
 #[derive(Clone, Debug)]
@@ -121,6 +124,8 @@ pub struct Partition {
     /// Notified when a round of tiering must not wait for its regular time.
     tiering_due: Notify,
     role_changed: Notify,
+    /// Outside of the state, so that a fetch counts it without a lock.
+    consumed_bytes: AtomicU64,
 }
 
 /// Everything about a partition that can be read without the lock of the log. Each part is defined next to its code.
@@ -145,6 +150,7 @@ struct State {
     tiers: tiers::Tiers,
     waiters: Waiters,
     measured: LogMeasure,
+    traffic: traffic::Traffic,
 }
 
 /// The offsets of a partition at one moment.
@@ -209,6 +215,7 @@ impl Partition {
             tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),
             measured: LogMeasure::default(),
+            traffic: traffic::Traffic::new(now),
         };
         let (log, state) = (Mutex::new(log), Mutex::new(state));
         let (log_start_moved, tiering_due, role_changed) = (Notify::new(), Notify::new(), Notify::new());
@@ -225,6 +232,7 @@ impl Partition {
             remote,
             tiering_due,
             role_changed,
+            consumed_bytes: AtomicU64::new(0),
         }
         .with_damage_noted()
     }

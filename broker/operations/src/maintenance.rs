@@ -13,3 +13,4 @@ pub(crate) mod scrub;
 pub(crate) mod space_check;
 pub(crate) mod storage_autoscaling;
 pub(crate) mod timed_flushes;
+pub(crate) mod traffic_windows;

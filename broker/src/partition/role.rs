@@ -133,6 +133,12 @@ impl Partition {
         }
     }
 
+    fn set_role(&self, state: &mut super::State, role: Role) {
+        if std::mem::replace(&mut state.membership.role, role) != role {
+            self.restart_traffic_period(state);
+        }
+    }
+
     fn announce_role(&self) {
         self.role_changed.notify_waiters();
         self.request_tiering();
@@ -164,7 +170,7 @@ impl Partition {
         state.membership.leader_epoch = registered.leader_epoch;
         state.membership.replicas.clone_from(&registered.replicas);
         state.membership.isr.clone_from(&registered.isr);
-        state.membership.role = if is_leader { Role::Leader } else { Role::Follower };
+        self.set_role(&mut state, if is_leader { Role::Leader } else { Role::Follower });
         state.membership.leaderless_log = self.describe_if_leaderless(&log, registered);
         let others = registered.replicas.iter().copied().filter(|id| *id != registration.node_id);
         if begins || !is_leader {

@@ -22,7 +22,8 @@ pub async fn handle(
     cx: Context,
     request: DescribeLogDirsRequest,
 ) -> Reply<DescribeLogDirsResponse> {
-    if !cx.allowed(Operation::Describe, Resource::CLUSTER) {
+    let operation = metadata::balancer::permission(cx.client_id.as_deref(), Operation::Describe);
+    if !cx.allowed(operation, Resource::CLUSTER) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return Reply::Now(DescribeLogDirsResponse { error_code, ..Default::default() });
     }
@@ -120,7 +121,7 @@ async fn describe(
             mirror_obstacle: copy.as_ref().map(|copy| Str::from(copy.state.obstacle())).unwrap_or_default(),
             source_end_offset: copy.as_ref().map_or(-1, |copy| copy.source_end.0),
             mirror_behind_ms: copy.map_or(-1, |copy| copy.behind_ms(broker.host.clock().now())),
-            ..tier_fields(&partition)
+            ..with_traffic(tier_fields(&partition), &partition)
         });
     }
     for arrival in arrivals {
@@ -147,6 +148,16 @@ async fn describe(
 fn is_requested(request: &DescribeLogDirsRequest, partition: &Partition) -> bool {
     let Some(topics) = &request.topics else { return true };
     topics.iter().any(|t| t.topic == partition.topic && t.partitions.contains(&partition.id.partition))
+}
+
+fn with_traffic(fields: DescribeLogDirsPartition, partition: &Partition) -> DescribeLogDirsPartition {
+    let traffic = partition.recent_traffic();
+    DescribeLogDirsPartition {
+        traffic_ms: i64::try_from(traffic.period.as_millis()).unwrap_or(i64::MAX),
+        produced_bytes: i64::try_from(traffic.produced_bytes).unwrap_or(i64::MAX),
+        consumed_bytes: i64::try_from(traffic.consumed_bytes).unwrap_or(i64::MAX),
+        ..fields
+    }
 }
 
 /// The fields of tiered storage. Those of other topics keep their defaults, which are not sent.

@@ -28,7 +28,7 @@ use crate::maintenance::log_dir_moves::{self, MoveContext};
 use crate::maintenance::repair::Repairer;
 use crate::maintenance::{
     checkpoints, expected_time, log_cleaner, producer_expiry, released_dirs, retention, space_check,
-    storage_autoscaling, timed_flushes,
+    storage_autoscaling, timed_flushes, traffic_windows,
 };
 use crate::monitoring::audit_topic::{self, AuditContext};
 use crate::monitoring::collect::{BrokerSources, Sources};
@@ -164,6 +164,7 @@ impl BrokerServer {
             checkpoints::run(&b.logs).await;
         });
         self.keep_running("timed flushes", async |b| timed_flushes::run(&b.logs).await);
+        self.keep_running("traffic windows", async |b| traffic_windows::run(&b.logs).await);
         self.keep_running("expected time", async |b| expected_time::run(b.host.clock(), &b.log_dirs).await);
         self.keep_running("log cleanup", async |b| retention::run(&b.logs).await);
         self.keep_running("delivery offsets", async |b| {

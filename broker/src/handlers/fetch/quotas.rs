@@ -47,7 +47,7 @@ impl Fetch {
     pub(super) fn charge(&self, set: &ReadSet<Fetch>) -> Duration {
         for (partition, bytes) in set.bytes_by_partition() {
             if self.follower.is_none() {
-                partition.metrics.bytes_out.inc_by(bytes);
+                partition.count_consumed(bytes);
                 continue;
             }
             partition.metrics.replication_bytes_out.inc_by(bytes);

@@ -89,7 +89,7 @@ fn charge(share: &ShareRequest, sources: &[Source]) -> Duration {
         let metrics = &source.queue.partition.metrics;
         metrics.share_fetches.inc();
         match source.result {
-            Ok(_) => metrics.bytes_out.inc_by(bytes(source)),
+            Ok(_) => source.queue.partition.count_consumed(bytes(source)),
             Err(_) => metrics.failed_share_fetches.inc(),
         }
     }
