@@ -17,6 +17,7 @@ mod remote_storage;
 mod services;
 pub mod settings;
 pub mod state_topics;
+pub mod stateful_set;
 mod volume_claim;
 mod volume_command;
 
@@ -24,6 +25,7 @@ pub use error::NodeError;
 pub use lifecycle::serve;
 pub use plan::Plan;
 pub use services::aws_apis;
+pub use services::cluster_balancer;
 pub use services::deliveries::attach_dispatcher;
 pub use services::deliveries::process::{WorkerOptions, run_delivery_worker};
 pub use services::schema_registry::registry_of;

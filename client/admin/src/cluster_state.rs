@@ -17,6 +17,7 @@ use wire::client::NamedPartition;
 use crate::client::Client;
 use crate::configs::{EntityKind, describe_request};
 use crate::error::{check, check_about, check_resource};
+use crate::wait_limit::across_controllers;
 use crate::{AdminError, ErrorKind, by_key};
 
 /// A registered broker.
@@ -43,6 +44,8 @@ pub struct PartitionState {
     /// The preferred leader first.
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
+    /// Replicas whose broker is down or whose disk has failed.
+    pub offline: Vec<i32>,
     /// `min.insync.replicas` of the topic.
     pub min_isr: usize,
     /// Replicas that a reassignment adds. Filled in by `add_reassignments`.
@@ -203,6 +206,11 @@ impl ClusterState {
         at.ok().map(|at| &self.partitions[at])
     }
 
+    /// Whether a broker is registered and not fenced.
+    pub fn is_up(&self, broker: i32) -> bool {
+        self.brokers.get(&broker).is_some_and(|broker| !broker.is_fenced)
+    }
+
     /// The partitions that a broker has a replica of.
     pub fn replicas_of(&self, broker: i32) -> impl Iterator<Item = &PartitionState> {
         self.partitions.iter().filter(move |p| p.replicas.contains(&broker))
@@ -258,6 +266,7 @@ fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>)
         leader: (p.leader_id >= 0).then_some(p.leader_id),
         replicas: p.replica_nodes.clone(),
         isr: p.isr_nodes.clone(),
+        offline: p.offline_replicas.clone(),
         min_isr,
         adding: Vec::new(),
         removing: Vec::new(),
@@ -293,8 +302,12 @@ pub async fn reassignments(
         topics: None,
         ..Default::default()
     };
-    let response = client.call_controller(&request).await?;
-    check("cannot list reassignments", response.error_code, response.error_message.as_ref())?;
+    let attempt = || async {
+        let response = client.call_controller(&request).await?;
+        check("cannot list reassignments", response.error_code, response.error_message.as_ref())
+            .map(|()| response)
+    };
+    let response = across_controllers(client, attempt).await?;
     let named =
         |topic: protocol::messages::list_partition_reassignments_response::OngoingTopicReassignment| {
             let name = topic.name;

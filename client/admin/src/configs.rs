@@ -14,6 +14,7 @@ use protocol::messages::{
 
 use crate::client::Client;
 use crate::error::{check, check_about, check_resource};
+use crate::wait_limit::across_controllers;
 use crate::{AdminError, ErrorKind};
 
 /// Kafka's `AlterConfigOp.OpType`.
@@ -142,6 +143,32 @@ pub async fn set_values(
     Ok(configs.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))).collect())
 }
 
+/// The value of a config for each topic that has one, and whose configs the user may describe.
+pub async fn of_all_topics(client: &Client, key: &str) -> Result<BTreeMap<Str, Str>, AdminError> {
+    const TOPICS_PER_REQUEST_MAX: usize = 1000;
+    let topics: Vec<Str> =
+        client.metadata(None).await?.topics.into_iter().filter_map(|topic| topic.name).collect();
+    let mut values = BTreeMap::new();
+    for chunk in topics.chunks(TOPICS_PER_REQUEST_MAX) {
+        let request = describe_request(EntityKind::Topic, chunk.to_vec(), &[key]);
+        for result in client.call(&request).await?.results {
+            let value = result.configs.into_iter().find_map(|config| config.value);
+            values.extend(value.filter(|value| !value.is_empty()).map(|value| (result.resource_name, value)));
+        }
+    }
+    Ok(values)
+}
+
+/// The value of a cluster-wide setting. None if it is empty or unknown, or if the user may not describe it.
+pub async fn of_any_broker(client: &Client, key: &str) -> Result<Option<String>, AdminError> {
+    let brokers = client.metadata(Some(&[])).await?.brokers;
+    let Some(id) = brokers.iter().map(|broker| broker.node_id).min() else { return Ok(None) };
+    let results =
+        describe_configs(client, &Entity { kind: EntityKind::Broker, name: id.to_string() }, &[key]).await?;
+    let value = results.iter().flat_map(|result| &result.configs).find_map(|config| config.value.as_deref());
+    Ok(value.map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned))
+}
+
 /// The names of all entities of a kind that exists only as configs.
 pub async fn names(client: &Client, kind: EntityKind) -> Result<Vec<String>, AdminError> {
     let all = every_entity(client, kind, Vec::new()).await?;
@@ -221,14 +248,34 @@ pub async fn send(
     configs: Vec<AlterableConfig>,
     dry_run: bool,
 ) -> Result<(), AdminError> {
+    send_or_force(client, entity, configs, dry_run, false).await
+}
+
+/// With `force`, it also changes a topic that a service owns.
+pub async fn send_or_force(
+    client: &Client,
+    entity: &Entity,
+    configs: Vec<AlterableConfig>,
+    dry_run: bool,
+    force: bool,
+) -> Result<(), AdminError> {
     let mut request = alter_request(entity.kind, [(entity.resource_name(), configs)]);
-    request.validate_only = dry_run;
+    request.validate_only = dry_run || client.is_dry_run;
+    request.force = force;
+    across_controllers(client, || send_once(client, entity, &request)).await
+}
+
+async fn send_once(
+    client: &Client,
+    entity: &Entity,
+    request: &IncrementalAlterConfigsRequest,
+) -> Result<(), AdminError> {
     let response = match entity.broker()? {
         Some(id) => {
             client.metadata(Some(&[])).await?;
-            client.call_broker(id, &request).await?
+            client.call_broker(id, request).await?
         }
-        None => client.call(&request).await?,
+        None => client.call(request).await?,
     };
     for result in &response.responses {
         let what = format!("{entity} was not changed");

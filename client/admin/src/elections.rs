@@ -6,6 +6,7 @@ use wire::client::NamedPartition;
 
 use crate::client::Client;
 use crate::error::check;
+use crate::wait_limit::across_controllers;
 use crate::{AdminError, by_key};
 
 /// Kafka's `ElectionType`.
@@ -28,9 +29,11 @@ pub async fn request_elections(
         ..Default::default()
     };
     // The request is idempotent, so it can be retried.
-    let response = client.call_controller(&request).await?;
-    check("no leader was elected", response.error_code, None)?;
-    Ok(response)
+    let attempt = || async {
+        let response = client.call_controller(&request).await?;
+        check("no leader was elected", response.error_code, None).map(|()| response)
+    };
+    across_controllers(client, attempt).await
 }
 
 fn by_topic(wanted: &[NamedPartition]) -> Vec<TopicPartitions> {

@@ -1,5 +1,6 @@
 //! Starts and cancels moves of replicas between brokers.
 
+pub mod log_dirs;
 pub mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,13 +8,15 @@ use std::time::Duration;
 
 use protocol::messages::AlterPartitionReassignmentsRequest;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
 use crate::client::Client;
-use crate::cluster_state::ClusterState;
+use crate::cluster_state::{BrokerState, ClusterState};
 use crate::error::{check, check_about};
-use crate::wait_limit::WaitLimit;
+use crate::permissions::{Operation, check_cluster};
+use crate::wait_limit::{WaitLimit, across_controllers};
 use crate::{AdminError, ErrorKind};
 
 /// The longest expected delay of a broker's metadata behind the controller.
@@ -28,8 +31,7 @@ pub fn refuse_down(state: &ClusterState, plan: &Assignment) -> Result<(), AdminE
     for ((topic, index), replicas) in plan {
         let present = state.partition(topic, *index);
         let has = |id: &i32| present.is_some_and(|p| p.replicas.contains(id) && !p.adding.contains(id));
-        let is_down = |id: &i32| state.brokers.get(id).is_none_or(|broker| broker.is_fenced);
-        if let Some(id) = replicas.iter().find(|id| is_down(id) && !has(id)) {
+        if let Some(id) = replicas.iter().find(|id| !state.is_up(**id) && !has(id)) {
             return Err(AdminError::new(
                 ErrorKind::Unavailable,
                 format!("broker {id} is down and cannot take a replica of {topic}-{index}"),
@@ -50,6 +52,42 @@ pub async fn start(
     alter(client, &targets).await
 }
 
+/// Like `start`, for partitions that may be moving already. A move to the same replicas continues.
+///
+/// A move that loses a target is cancelled first. Kafka would otherwise count that target among the original replicas.
+pub async fn redirect(
+    client: &Client,
+    state: &ClusterState,
+    moves: &Assignment,
+) -> Result<BTreeMap<NamedPartition, AdminError>, AdminError> {
+    let mut cancelled = Vec::new();
+    let mut started = Assignment::new();
+    for (key, target) in moves {
+        if let Some(p) = state.partition(&key.0, key.1).filter(|p| p.is_moving()) {
+            if p.target_replicas() == *target {
+                continue;
+            }
+            let has_new_copy = p.adding.iter().any(|id| p.isr.contains(id));
+            if !has_new_copy && p.adding.iter().any(|id| !target.contains(id)) {
+                cancelled.push((key.clone(), None));
+            }
+        }
+        started.push((key.clone(), target.clone()));
+    }
+    // The new move also replaces one that could not be cancelled.
+    alter(client, &cancelled).await?;
+    start(client, &started).await
+}
+
+/// The brokers that are down and block running moves.
+pub fn dead_targets(
+    brokers: &BTreeMap<i32, BrokerState>,
+    running: &BTreeMap<NamedPartition, OngoingPartitionReassignment>,
+) -> BTreeSet<i32> {
+    let targets = running.values().flat_map(|moving| moving.adding_replicas.iter().copied());
+    targets.filter(|id| brokers.get(id).is_none_or(|broker| broker.is_fenced)).collect()
+}
+
 /// Sets target replicas; `None` cancels a move. Returns an error for each rejected partition.
 pub async fn alter(
     client: &Client,
@@ -57,6 +95,9 @@ pub async fn alter(
 ) -> Result<BTreeMap<NamedPartition, AdminError>, AdminError> {
     if targets.is_empty() {
         return Ok(BTreeMap::new());
+    }
+    if client.is_dry_run {
+        return check_cluster(client, Operation::Alter).await.map(|()| BTreeMap::new());
     }
     let mut topics: BTreeMap<Str, Vec<ReassignablePartition>> = BTreeMap::new();
     for ((topic, index), replicas) in targets {
@@ -73,8 +114,12 @@ pub async fn alter(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let response = client.cluster.call_any(&request, false).await?;
-    check("nothing was reassigned", response.error_code, response.error_message.as_ref())?;
+    let attempt = || async {
+        let response = client.call(&request).await?;
+        check("nothing was reassigned", response.error_code, response.error_message.as_ref())
+            .map(|()| response)
+    };
+    let response = across_controllers(client, attempt).await?;
     let mut refused = BTreeMap::new();
     for topic in response.responses {
         for p in topic.partitions {
@@ -121,7 +166,7 @@ pub async fn seen(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_state::{BrokerState, PartitionState};
+    use crate::cluster_state::PartitionState;
 
     #[test]
     fn a_broker_that_is_down_gets_no_replica_and_keeps_those_that_it_has() {

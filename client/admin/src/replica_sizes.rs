@@ -95,7 +95,7 @@ impl ReplicaSize {
     }
 
     /// The bytes that a follower of this leader has, and those that it will have when it has caught up.
-    fn progress_of(&self, follower: &ReplicaSize) -> (u64, u64) {
+    pub fn progress_of(&self, follower: &ReplicaSize) -> (u64, u64) {
         let Some(tier) = &self.tier else {
             return (follower.local_bytes.min(self.local_bytes), self.local_bytes);
         };

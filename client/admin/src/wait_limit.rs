@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use host::{Clock, Instant};
+use protocol::ErrorCode;
 
+use crate::AdminError;
 use crate::client::Client;
 
 /// The default for `--timeout`.
@@ -73,9 +75,38 @@ pub(crate) async fn retried<F: Future>(
     }
 }
 
+/// Repeats an idempotent request while the active controller changes.
+pub(crate) async fn across_controllers<T, F: Future<Output = Result<T, AdminError>>>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+) -> Result<T, AdminError> {
+    Box::pin(retried(client, attempt, is_of_former_controller)).await
+}
+
+fn is_of_former_controller<T>(result: &Result<T, AdminError>) -> bool {
+    result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NotController))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_refusal_of_a_former_controller_is_retried() {
+        let world = host::sim::World::new(1);
+        let client = Client::with_options(world.host(), vec!["b:1".to_owned()], Default::default());
+        let work = async move {
+            let codes =
+                host::Mutex::new(vec![ErrorCode::None, ErrorCode::InvalidConfig, ErrorCode::NotController]);
+            let attempt =
+                || std::future::ready(crate::error::check("it", codes.lock().pop().unwrap().code(), None));
+            assert_eq!(
+                across_controllers(&client, attempt).await.unwrap_err().code(),
+                Some(ErrorCode::InvalidConfig)
+            );
+        };
+        world.block_on(Duration::from_secs(60), work).expect("it ends");
+    }
 
     #[test]
     fn slow_polls_lengthen_the_pause_until_the_deadline() {

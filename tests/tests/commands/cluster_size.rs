@@ -3,7 +3,7 @@
 use tests::command::{Cli, weir_json, weir_with_input};
 use tests::process::{Node, free_port};
 
-const LOAD: &str = "--in 50MiB/s --peak-in 100MiB/s --out 100MiB/s --retention 24h --partitions 1000";
+const LOAD: &str = "--in 50MiB/s --peak-in 100MiB/s --out 100MiB/s --retention 24h --partitions 1000 --disk-throughput 594MiB/s";
 
 fn offline() -> Cli {
     Cli(format!("127.0.0.1:{}", free_port()))
@@ -22,6 +22,13 @@ fn storage_traffic_and_cost_follow_from_the_load() {
     assert_eq!(sized(&offline(), &plain, names), [3.0, 10_440.0, 0.0, 513_281.25, 13_400.63]);
     let tiered = format!("{LOAD} --local-retention 2h --fetch-from-follower --price-bucket 1");
     assert_eq!(sized(&offline(), &tiered, names), [3.0, 2704.0, 4218.75, 342_187.5, 4218.75]);
+}
+
+#[test]
+fn disks_have_throughput_for_lagging_consumers_and_for_rebuilding_a_broker() {
+    let names = ["disk_reads", "brokers"];
+    assert_eq!(sized(&offline(), LOAD, names), [200.0, 3.0]);
+    assert_eq!(sized(&offline(), &LOAD.replace("594", "250"), names), [200.0, 6.0]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ pub enum BrokerCommand {
         id: i32,
     },
     /// Unregister brokers that were permanently removed
+    #[command(name = "delete", visible_alias = "unregister", arg = super::dry_run())]
     Unregister {
         #[command(flatten)]
         brokers: BrokerIds,
@@ -59,7 +60,9 @@ pub struct DrainArgs {
     pub execute: bool,
     #[command(flatten)]
     pub pace: MovePace,
-    /// Cancel the moves in progress and uncordon the brokers
+    #[command(flatten)]
+    pub preview: super::DryRunByDefault,
+    /// Cancel the moves in progress and remove the cordons of the drain
     #[arg(long, conflicts_with = "execute")]
     pub cancel: bool,
 }

@@ -18,8 +18,10 @@ pub struct PartitionArgs {
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
     /// List partitions with their leader, replicas, ISR and state
+    #[command(visible_alias = "describe")]
     List(PartitionListArgs),
     /// Run a preferred or unclean leader election
+    #[command(arg = super::dry_run())]
     Elect(ElectArgs),
     /// Move replicas to other brokers (a dry run without --execute)
     Reassign(ReassignArgs),
@@ -50,6 +52,8 @@ pub struct DiscardDamagedArgs {
     /// Replace the damaged records with empty batches. This cannot be undone
     #[arg(long)]
     pub execute: bool,
+    #[command(flatten)]
+    pub preview: super::DryRunByDefault,
     /// Give up only this object in the bucket, as the column FILE of the dry run names it
     #[arg(long, value_name = "KEY", requires = "execute")]
     pub object: Option<String>,
@@ -104,23 +108,26 @@ pub struct ElectArgs {
     pub file: Option<PathBuf>,
 }
 
+const REASSIGN_SCOPES: [&str; 5] = ["topics", "topics_to_move_json_file", "file", "list", "verify"];
+
 /// Options that control how a reassignment is executed.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct MovePace {
     /// Start the moves and exit without waiting
     #[arg(long, requires = "execute")]
     pub no_wait: bool,
-    /// Limit replication to this many bytes per second on each broker involved. This command or `weir partition
+    /// Limit replication to this rate on each broker involved, e.g. 50MB/s. This command or `weir partition
     /// reassign --verify` clears the throttle when all moves are complete
-    #[arg(long, value_name = "BYTES", requires = "execute", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "RATE", requires = "execute", value_parser = super::values::bytes_per_second)]
     pub throttle: Option<u64>,
 }
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("what").required(true))]
+#[command(group = ArgGroup::new("what"))]
+#[command(group = ArgGroup::new("scope").required(true).multiple(true).args(REASSIGN_SCOPES))]
 #[command(group = ArgGroup::new("how"))]
 #[command(
-    override_usage = "weir partition reassign [OPTIONS] <TOPIC[:P,P]...|--topics-to-move-json-file FILE|--file FILE|--list>"
+    override_usage = "weir partition reassign [OPTIONS] <TOPIC[:P,P]...|--topics-to-move-json-file FILE|--file FILE|--list|--verify>"
 )]
 pub struct ReassignArgs {
     /// Topics, optionally with partitions, e.g. orders:0,2
@@ -150,13 +157,13 @@ pub struct ReassignArgs {
     /// Do not spread the replicas of a partition over racks
     #[arg(long)]
     pub disable_rack_aware: bool,
-    /// Only show the plan (the default)
-    #[arg(long, visible_alias = "dry-run", group = "how")]
-    pub generate: bool,
+    /// Only show the plan (the default), or what --verify or --cancel would change
+    #[arg(long, visible_alias = "generate", conflicts_with = "execute")]
+    pub dry_run: bool,
     /// Execute the plan and wait until it completes
     #[arg(long, group = "how")]
     pub execute: bool,
-    /// Show the progress of the plan or of the given topics, and clear throttles if all moves are complete
+    /// Show the progress of the plan, the given topics or all, and clear throttles if all moves are complete
     #[arg(long, group = "how")]
     pub verify: bool,
     /// Cancel the running moves of the plan or of the given topics, and clear throttles
@@ -168,10 +175,10 @@ pub struct ReassignArgs {
     #[command(flatten)]
     pub pace: MovePace,
     /// With --verify or --cancel: do not clear topic and broker throttles
-    #[arg(long, conflicts_with_all = ["execute", "generate", "list"])]
+    #[arg(long, conflicts_with_all = ["execute", "list"])]
     pub preserve_throttles: bool,
     /// With --verify or --list: wait until the moves are complete
-    #[arg(long, conflicts_with_all = ["execute", "generate", "cancel"])]
+    #[arg(long, conflicts_with_all = ["execute", "dry_run", "cancel"])]
     pub wait: bool,
     /// Save the plan to this file, for --file or kafka-reassign-partitions
     #[arg(long, value_name = "FILE")]

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use admin::client::{Client, check_code, to_message};
 use admin::cluster_state::{ClusterState, registered, share};
 use admin::log_dirs::log_dirs_of;
+use admin::permissions::{Operation, check_cluster};
 use admin::quorum::describe_quorum;
 use admin::wait_limit::WaitLimit;
-use protocol::Str;
 use protocol::messages::UnregisterBrokerRequest;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use crate::cli::{BrokerCommand, BrokerIds};
 use crate::output::Output;
 use crate::progress::Progress;
 
-mod drain;
+pub(crate) mod drain;
 pub mod wait;
 
 /// Runs the command and returns its output.
@@ -119,13 +119,30 @@ async fn unregister(client: &Client, brokers: &BrokerIds, force: bool) -> Result
     }
     let mut output = Output::new(&["broker", "unregistered"]);
     for id in ids {
-        let request = UnregisterBrokerRequest { broker_id: id, ..Default::default() };
-        let response = client.cluster.call_any(&request, false).await.map_err(to_message)?;
-        let refused = format!("broker {id} was not unregistered");
-        check_code(&refused, response.error_code, response.error_message.as_ref())?;
-        output.row(vec![id.into(), true.into()]);
+        if client.is_dry_run {
+            registered(&state, id)?;
+            check_cluster(client, Operation::Alter).await?;
+        } else {
+            unregister_one(client, id).await?;
+        }
+        output.row(vec![id.into(), (!client.is_dry_run).into()]);
+        if state.replicas_of(id).next().is_some() {
+            output.note(format!(
+                "broker {id} still has replicas; `weir broker drain {id} --execute` replaces them"
+            ));
+        }
     }
     Ok(output)
+}
+
+pub(crate) async fn unregister_one(client: &Client, id: i32) -> Result<(), String> {
+    let request = UnregisterBrokerRequest { broker_id: id, ..Default::default() };
+    let response = client.cluster.call_any(&request, false).await.map_err(to_message)?;
+    check_code(
+        &format!("broker {id} was not unregistered"),
+        response.error_code,
+        response.error_message.as_ref(),
+    )
 }
 
 /// A live broker would register again or keep running unregistered. Replicas on a removed broker never recover.
@@ -135,10 +152,9 @@ fn refuse_in_use(state: &ClusterState, id: i32) -> Result<(), String> {
     }
     let held: Vec<_> = state.replicas_of(id).collect();
     let Some(first) = held.first() else { return Ok(()) };
-    let topic: &Str = &first.topic;
     Err(format!(
-        "broker {id} still has {} replicas (e.g. {first}): move them with `weir partition reassign {topic} \
-         --brokers ... --execute`, or use --force to abandon them",
+        "broker {id} still has {} replicas (e.g. {first}): replace them with `weir broker drain {id} --execute`, \
+         which also works for a broker that is lost. With --force, their partitions stay under-replicated",
         held.len()
     ))
 }
@@ -146,6 +162,8 @@ fn refuse_in_use(state: &ClusterState, id: i32) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+
+    use protocol::Str;
 
     use super::*;
     use admin::cluster_state::{BrokerState, PartitionState, Share};
@@ -168,7 +186,7 @@ mod tests {
         let alive = refuse_in_use(&state(false, &[2]), 1).expect_err("refused");
         assert!(alive.contains("alive") && alive.contains("stop it first"), "{alive}");
         let holds = refuse_in_use(&state(true, &[2, 1]), 1).expect_err("refused");
-        assert!(holds.contains("t-0") && holds.contains("weir partition reassign t"), "{holds}");
+        assert!(holds.contains("t-0") && holds.contains("weir broker drain 1 --execute"), "{holds}");
         let unknown = refuse_in_use(&state(true, &[2]), 7).expect_err("refused");
         assert!(unknown.contains("weir broker list"), "{unknown}");
     }

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::Str;
 
 use super::Assignment;
+use super::log_dirs::{Placed, by_broker};
 use crate::client::Client;
 use crate::cluster_state::{self, ClusterState};
 use crate::configs::{self, EntityKind};
@@ -22,7 +23,6 @@ const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-/// Only Kafka's tool sets this throttle. Both tools clear it with the others.
 const LOG_DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
 /// Partition and broker.
@@ -62,10 +62,6 @@ impl Throttle {
         Throttle(topics)
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     fn brokers(&self) -> BTreeSet<i32> {
         let replicas = self.0.values().flat_map(|moves| moves.sources.iter().chain(&moves.destinations));
         replicas.map(|(_, broker)| *broker).collect()
@@ -86,8 +82,9 @@ impl Throttle {
             configs::change(client, EntityKind::Topic, topic, &changes).await?;
         }
         let rate = bytes_per_second.to_string();
-        let is_up = |id: &i32| state.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
-        for id in self.brokers().into_iter().filter(is_up) {
+        let mut brokers = self.brokers();
+        brokers.retain(|id| state.is_up(*id));
+        for id in brokers {
             let changes = [(LEADER_RATE, Some(rate.as_str())), (FOLLOWER_RATE, Some(rate.as_str()))];
             configs::change(client, EntityKind::Broker, &id.to_string(), &changes).await?;
         }
@@ -97,13 +94,45 @@ impl Throttle {
     /// Clears the throttle after the move, or explains how to clear it later. `is_moving` refers to log directory
     /// moves.
     pub async fn end(&self, client: &Client, is_moving: bool, remarks: &mut Remarks) {
-        if is_moving || !clear_if_done(client, self.0.keys(), remarks).await {
+        let mut topics = throttled_topics(client, remarks).await;
+        topics.extend(self.0.keys().cloned());
+        if is_moving || !clear_if_done(client, topics.iter(), remarks).await {
             remarks.note(
                 "the throttle stays while replicas are moving: to clear it afterwards, run `weir partition \
-                 reassign --verify` with the same topics or file",
+                 reassign --verify`",
             );
         }
     }
+}
+
+/// Limits the moves between the log directories of the brokers in `placed`.
+pub async fn set_for_log_dirs(
+    client: &Client,
+    placed: &[Placed],
+    bytes_per_second: u64,
+) -> Result<(), AdminError> {
+    let rate = bytes_per_second.to_string();
+    let brokers: Vec<i32> = by_broker(placed).into_keys().collect();
+    for id in brokers {
+        configs::change(client, EntityKind::Broker, &id.to_string(), &[(LOG_DIRS_RATE, Some(rate.as_str()))])
+            .await?;
+    }
+    Ok(())
+}
+
+/// Like `clear_if_done`, for the throttles of earlier commands. Does nothing if there are none.
+pub async fn clear_leftover(client: &Client, remarks: &mut Remarks) -> bool {
+    let topics = throttled_topics(client, remarks).await;
+    topics.is_empty() || clear_if_done(client, topics.iter(), remarks).await
+}
+
+/// The topics that a reassignment has throttled, also an interrupted one. `*` is the permanent choice of an operator.
+pub async fn throttled_topics(client: &Client, remarks: &mut Remarks) -> BTreeSet<Str> {
+    let lists = configs::of_all_topics(client, LEADER_REPLICAS).await.unwrap_or_else(|why| {
+        remarks.note(format!("cannot look for the throttles of earlier moves: {}", why.full_message()));
+        BTreeMap::new()
+    });
+    lists.into_iter().filter(|(_, list)| list.as_str() != "*").map(|(topic, _)| topic).collect()
 }
 
 /// `0:1,0:2`

@@ -1,11 +1,12 @@
 //! `weir broker drain`: cordons brokers and moves all their replicas to other brokers.
 //!
 //! A drained broker can be removed permanently. Running the command again resumes an interrupted drain. `--cancel`
-//! cancels the moves in progress and uncordons the brokers.
+//! cancels the moves in progress and removes the cordons of the drain.
 
 use admin::balance::{self, Balance};
 use admin::client::Client;
 use admin::cluster_state::{ClusterState, PartitionState, registered};
+use admin::reassignments::throttle;
 use admin::wait_limit::WaitLimit;
 use wire::client::NamedPartition;
 
@@ -15,7 +16,7 @@ use crate::commands::partition::reassign;
 use crate::output::Output;
 
 pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs) -> Result<Output, String> {
-    let state = ClusterState::read(client, None, None).await?;
+    let mut state = ClusterState::read(client, None, None).await?;
     let ids = super::meant(&args.brokers, &state);
     if ids.is_empty() {
         let mut output = Output::new(&["broker"]);
@@ -23,12 +24,16 @@ pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs
         return Ok(output);
     }
     for id in &ids {
-        registered(&state, *id)?;
+        // A broker that was unregistered by force still has its replicas.
+        if args.cancel || state.replicas_of(*id).next().is_none() {
+            registered(&state, *id)?;
+        }
+    }
+    if args.cancel {
+        state.add_reassignments(client).await?;
+        return cancel(&client.clone().with_dry_run(args.preview.dry_run), &state, &ids).await;
     }
     let cluster = Balance::read(client, &ids).await?;
-    if args.cancel {
-        return cancel(client, &cluster.state, &ids).await;
-    }
     let who = names_of(&ids);
     let proposal =
         cluster.drain().map_err(|why| format!("{who} cannot be drained: {}", why.full_message()))?;
@@ -52,16 +57,26 @@ fn names_of(ids: &[i32]) -> String {
     format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }
 
-async fn cancel(client: &Client, state: &ClusterState, ids: &[i32]) -> Result<Output, String> {
+pub(crate) async fn cancel(client: &Client, state: &ClusterState, ids: &[i32]) -> Result<Output, String> {
     let is_leaving = |p: &&PartitionState| ids.iter().any(|id| p.removing.contains(id));
     let leaving: Vec<NamedPartition> = state.partitions.iter().filter(is_leaving).map(|p| p.key()).collect();
     let mut output = reassign::cancel(client, state, &leaving).await?;
+    if !throttle::clear_leftover(client, &mut output.remarks).await && !client.is_dry_run {
+        output.note(
+            "the throttle stays while replicas are moving; `weir partition reassign --verify` clears it",
+        );
+    }
     for id in ids {
-        balance::uncordon(client, *id).await?;
+        balance::revert_cordon(client, *id).await?;
+    }
+    if client.is_dry_run {
+        output.note_dry_run();
+        return Ok(output);
     }
     let who = names_of(ids);
     output.note(format!(
-        "{who} can accept replicas again; `weir cluster rebalance` redistributes the existing ones"
+        "{who} can accept replicas again, except on disks that were cordoned before the drain; \
+         `weir cluster rebalance` redistributes the existing ones"
     ));
     Ok(output)
 }

@@ -5,11 +5,13 @@
 //!                   └ wait while other nodes catch up
 //! ```
 //!
-//! The order is recomputed before each step, because the active controller may have changed.
+//! The order is recomputed before each step, because the active controller may have changed. A broker is in maintenance
+//! until it is back, so that the balancer does not replace its replicas.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use admin::balancer;
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState};
 use admin::restarts::{self, ClusterNode, Danger, dangers};
@@ -25,6 +27,9 @@ use crate::progress::Progress;
 
 mod resume;
 mod watch;
+
+/// The balancer waits this long for a broker that does not return from its restart, or for `--timeout` if that is longer.
+const MAINTENANCE_MIN: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(
     client: &Client,
@@ -81,7 +86,7 @@ async fn each(
         let seconds = (clock.now() - begun).as_millis() as f64 / 1000.0;
         output.row(vec![node.id.into(), node.roles().into(), node.address().into(), seconds.into()]);
         if !left.is_empty() {
-            clock.sleep(Duration::from_secs(args.pause)).await;
+            clock.sleep(args.pause).await;
         }
     }
     output.note(
@@ -155,6 +160,14 @@ async fn one(
     let clock = client.host.clock();
     let node = until_safe(client, &wait_limit.deadline(clock.now()), left, args.force).await?;
     let mut progress = Progress::new(clock, format!("node {}, replicas in sync", node.id), None);
+    let duration = wait_limit.timeout.unwrap_or_default().clamp(MAINTENANCE_MIN, balancer::MAINTENANCE_MAX);
+    if node.is_broker
+        && let Err(why) = balancer::begin_restart(client, &[node.id], duration).await
+    {
+        progress.say(&format!(
+            "{node}: cannot begin its maintenance, so a long restart may move replicas: {why}"
+        ));
+    }
     let mut watch = Watch::new(client, &node).await?;
     let gone_within = match &args.command {
         Some(command) => {

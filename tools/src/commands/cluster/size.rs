@@ -1,5 +1,6 @@
 //! `weir cluster size`: estimates the resources for a load, and shows them as a table or as values for the chart.
 
+use admin::balance::sizing::DISK_GIB_MAX;
 use admin::client::Client;
 use serde_json::Value;
 
@@ -59,7 +60,7 @@ settings:
         controller = requests("controller_cpu", "controller_memory"),
         brokers = estimate.get("brokers"),
         target = (args.disk_usage * 100.0 + 10.0).min(80.0),
-        disk_max = (2.0 * disk).min(estimate::DISK_GIB_MAX),
+        disk_max = (2.0 * disk).min(DISK_GIB_MAX),
         broker = requests("broker_cpu", "broker_memory"),
         min_isr = (factor - 1.0).clamp(1.0, 2.0),
     );

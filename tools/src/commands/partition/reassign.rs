@@ -9,8 +9,11 @@
 
 use std::collections::BTreeSet;
 
+use admin::balance::plan::Broker;
+use admin::balance::spread::{self, TooFewBrokers};
 use admin::client::Client;
 use admin::cluster_state::{ClusterState, PartitionState, registered};
+use admin::reassignments::log_dirs::Placed;
 use admin::reassignments::throttle::{self, Throttle};
 use admin::reassignments::{self, Assignment, alter, refuse_down};
 use admin::replica_sizes::{self, MoveCost};
@@ -20,15 +23,12 @@ use protocol::Str;
 use serde_json::Value;
 use wire::client::NamedPartition;
 
-use self::file::Placed;
-use self::plan::Candidate;
 use crate::cli::{MovePace, ReassignArgs};
 use crate::output::Output;
 
 pub(crate) mod file;
 mod follow;
 mod log_dirs;
-mod plan;
 
 pub(super) async fn run(
     client: &Client,
@@ -41,17 +41,22 @@ pub(super) async fn run(
         return follow::moving(client, wait_limit, &state, None, args.wait).await;
     }
     if args.verify || args.cancel {
-        return verify_or_cancel(client, wait_limit, args, &state).await;
+        let client = client.clone().with_dry_run(args.dry_run);
+        let mut output = verify_or_cancel(&client, wait_limit, args, &state).await?;
+        if args.dry_run {
+            output.note_dry_run();
+        }
+        return Ok(output);
     }
     let (plan, placed) = planned(client, &state, args).await?;
     refuse_down(&state, &plan)?;
     let current: Assignment =
         plan.iter().filter_map(|(key, _)| Some((key.clone(), settled(&state, key)?))).collect();
     if let Some(path) = &args.save_current {
-        file::write(client, path, &current).await?;
+        file::write(client, path, &current, &[]).await?;
     }
     if let Some(path) = &args.save {
-        file::write(client, path, &plan).await?;
+        file::write(client, path, &plan, &placed).await?;
     }
     let changed: Assignment =
         plan.iter().zip(&current).filter(|(new, old)| new != old).map(|(new, _)| new.clone()).collect();
@@ -60,7 +65,6 @@ pub(super) async fn run(
         return show(client, &state, &changed, plan.len(), relocated).await;
     }
     refuse_company(&state, args.additional)?;
-    log_dirs::assign(client, &placed).await?;
     execute(client, wait_limit, &args.pace, &state, &changed, &placed).await
 }
 
@@ -85,13 +89,17 @@ async fn verify_or_cancel(
         None => named(client, state, args).await?,
     };
     let is_there = |key: &NamedPartition| state.partition(&key.0, key.1).is_some();
-    let topics: BTreeSet<Str> =
+    let is_for_all = args.topics.is_empty() && args.file.is_none() && args.topics_to_move_json_file.is_none();
+    let mut topics: BTreeSet<Str> =
         wanted.iter().filter(|key| is_there(key)).map(|(topic, _)| topic.clone()).collect();
     if !args.cancel {
         let wanted = Some((wanted, planned));
         let mut output = follow::moving(client, wait_limit, state, wanted, args.wait).await?;
         let is_moving = log_dirs::follow(client, wait_limit, &placed, args.wait, &mut output).await?;
         if !args.preserve_throttles && !is_moving {
+            if is_for_all {
+                topics = throttle::throttled_topics(client, &mut output.remarks).await;
+            }
             throttle::clear_if_done(client, topics.iter(), &mut output.remarks).await;
         }
         return Ok(output);
@@ -170,16 +178,30 @@ async fn planned(
         false => args.brokers.contains(&id),
     };
     let rack = |id: &i32| state.brokers[id].rack.clone().filter(|_| !args.disable_rack_aware);
-    let candidates: Vec<Candidate> = state
+    let candidates: Vec<Broker> = state
         .brokers
         .keys()
         .filter(|id| is_candidate(**id))
-        .map(|id| Candidate { id: *id, rack: rack(id) })
+        .map(|id| Broker { id: *id, rack: rack(id), ..Broker::default() })
         .collect();
     let keys = named(client, state, args).await?;
     let current: Vec<Vec<i32>> = keys.iter().map(|key| settled(state, key).unwrap_or_default()).collect();
-    let new = plan::plan(&current, &candidates, args.replication_factor)?;
+    let new = spread_over(&current, &candidates, args.replication_factor)?;
     Ok((keys.into_iter().zip(new).collect(), Vec::new()))
+}
+
+fn spread_over(
+    current: &[Vec<i32>],
+    brokers: &[Broker],
+    factor: Option<usize>,
+) -> Result<Vec<Vec<i32>>, String> {
+    spread::plan(current, brokers, factor).map_err(|TooFewBrokers { replicas }| {
+        format!(
+            "cannot place {replicas} replicas on {} broker(s); list more brokers in --brokers, or lower \
+             --replication-factor",
+            brokers.len()
+        )
+    })
 }
 
 /// Raises the replication factor of a topic using live brokers. Returns once the reassignment has started.
@@ -187,12 +209,13 @@ pub(crate) async fn replicate(client: &Client, topic: &str, replicas: usize) -> 
     let mut state = ClusterState::read(client, Some(&[topic.to_owned()]), None).await?;
     state.add_reassignments(client).await?;
     let alive = state.brokers.iter().filter(|(_, broker)| !broker.is_fenced);
-    let candidates: Vec<Candidate> =
-        alive.map(|(id, broker)| Candidate { id: *id, rack: broker.rack.clone() }).collect();
+    let candidates: Vec<Broker> = alive
+        .map(|(id, broker)| Broker { id: *id, rack: broker.rack.clone(), ..Broker::default() })
+        .collect();
     let settled = state.partitions.iter().filter_map(|p| Some((p.key(), settled(&state, &p.key())?)));
     let (keys, current): (Vec<NamedPartition>, Vec<Vec<i32>>) =
         settled.filter(|(_, present)| present.len() < replicas).unzip();
-    let new = plan::plan(&current, &candidates, Some(replicas))?;
+    let new = spread_over(&current, &candidates, Some(replicas))?;
     match reassignments::start(client, &keys.into_iter().zip(new).collect()).await?.into_values().next() {
         Some(why) => Err(why.into()),
         None => Ok(()),
@@ -267,20 +290,8 @@ fn refuse_company(state: &ClusterState, additional: bool) -> Result<(), String> 
     }
 }
 
-/// Moves replicas in addition to running reassignments.
-pub(crate) async fn move_replicas(
-    client: &Client,
-    wait_limit: WaitLimit,
-    pace: &MovePace,
-    state: &ClusterState,
-    changed: &Assignment,
-) -> Result<Output, String> {
-    refuse_down(state, changed)?;
-    execute(client, wait_limit, pace, state, changed, &[]).await
-}
-
 /// Executes the moves, with a throttle for their duration if requested.
-async fn execute(
+pub(crate) async fn execute(
     client: &Client,
     wait_limit: WaitLimit,
     pace: &MovePace,
@@ -288,13 +299,15 @@ async fn execute(
     changed: &Assignment,
     placed: &[Placed],
 ) -> Result<Output, String> {
+    reassignments::log_dirs::assign(client, placed).await?;
     let throttle = Throttle::new(state, changed);
-    let Some(bytes_per_second) = pace.throttle.filter(|_| !throttle.is_empty()) else {
+    let Some(bytes_per_second) = pace.throttle else {
         let (output, _) = carry_out(client, wait_limit, pace, state, changed, placed).await?;
         return Ok(output);
     };
     let stays = |why: String| format!("{why}; `weir partition reassign --verify` clears the throttle");
     throttle.set(client, state, bytes_per_second).await.map_err(|why| stays(why.into()))?;
+    throttle::set_for_log_dirs(client, placed, bytes_per_second).await.map_err(|why| stays(why.into()))?;
     let carried_out = carry_out(client, wait_limit, pace, state, changed, placed).await;
     let (mut output, is_moving) = carried_out.map_err(stays)?;
     throttle.end(client, is_moving, &mut output.remarks).await;
@@ -310,7 +323,7 @@ async fn carry_out(
     changed: &Assignment,
     placed: &[Placed],
 ) -> Result<(Output, bool), String> {
-    let refused = reassignments::start(client, changed).await?;
+    let refused = reassignments::redirect(client, state, changed).await?;
     let begun: Assignment = changed.iter().filter(|(key, _)| !refused.contains_key(key)).cloned().collect();
     let mut output = match pace.no_wait {
         true => follow::begun(state, &begun),

@@ -1,6 +1,7 @@
 //! Builds the command line that resumes a failed rolling restart, with the original options and the remaining nodes.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use crate::cli::{RollingRestartArgs, Target};
 use crate::output::Format;
@@ -11,15 +12,19 @@ pub(super) fn command(target: &Target, args: &RollingRestartArgs, left: &[i32]) 
         ("-b", target.bootstrap.clone()),
         ("--command-config", config.map(Cow::into_owned)),
         ("-o", (target.format == Format::Json).then(|| "json".to_owned())),
-        ("--timeout", target.timeout.map(|seconds| seconds.to_string())),
+        ("--timeout", target.timeout.map(duration)),
         ("--command", args.command.clone()),
-        ("--pause", Some(args.pause.to_string())),
+        ("--pause", Some(duration(args.pause))),
     ];
     let mut words = vec!["weir cluster rolling-restart".to_owned()];
     words.extend(options.into_iter().filter_map(|(name, value)| Some(format!("{name} {}", quoted(&value?)))));
     words.extend(args.force.then(|| "--force".to_owned()));
     words.extend(left.iter().map(|id| format!("--node {id}")));
     words.join(" ")
+}
+
+fn duration(value: Duration) -> String {
+    if value.subsec_millis() == 0 { value.as_secs().to_string() } else { format!("{}ms", value.as_millis()) }
 }
 
 /// Quotes text as one shell word.

@@ -1,6 +1,11 @@
 //! The sizing model. Each row has a formula that refers to options and earlier rows. `make bench-size` checks the
 //! costs of CPU and memory.
 
+use admin::balance::sizing::{
+    CPU_SECONDS_PER_GIB_READ, CPU_SECONDS_PER_GIB_WRITTEN, CPU_US_PER_REQUEST, Capacity, DISK_GIB_MAX,
+    Demand, REPLICAS_MAX, TLS_FACTOR,
+};
+
 use super::load::Load;
 use crate::cli::ClusterSizeArgs;
 
@@ -8,12 +13,8 @@ const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
 const HOURS_PER_MONTH: f64 = 730.0;
 
-const CPU_US_PER_REQUEST: f64 = 220.0;
-const CPU_SECONDS_PER_GIB_WRITTEN: f64 = 4.3;
-const CPU_SECONDS_PER_GIB_READ: f64 = 0.7;
 const CORES_PER_REPLICA: f64 = 0.000_01;
 const CORES_PER_BROKER: f64 = 0.015;
-const TLS_FACTOR: f64 = 1.35;
 
 const MIB_PER_NODE: f64 = 48.0;
 const KIB_PER_REPLICA: f64 = 12.0;
@@ -24,9 +25,6 @@ const UPLOAD_MIB: f64 = 64.0;
 /// Consumers that lag by less than this do not read from the disk.
 const PAGE_CACHE_SECONDS: f64 = 30.0;
 
-/// The limits of one broker.
-const REPLICAS_MAX: f64 = 10_000.0;
-pub(super) const DISK_GIB_MAX: f64 = 16_384.0;
 /// A larger result is most likely due to a wrong unit.
 const BROKERS_MAX: f64 = 1000.0;
 pub(super) const CONTROLLERS: f64 = 3.0;
@@ -43,13 +41,31 @@ pub(super) struct Estimate {
     pub rows: Vec<Row>,
 }
 
+fn tls_factor(args: &ClusterSizeArgs) -> f64 {
+    if args.plaintext { 1.0 } else { TLS_FACTOR }
+}
+
+fn capacity(args: &ClusterSizeArgs) -> Capacity {
+    Capacity {
+        cores: args.broker_cores.into(),
+        cpu_factor: tls_factor(args) / args.core_speed,
+        request_bytes: args.request_size,
+        disk_throughput: args.disk_throughput,
+        network_throughput: args.network_throughput,
+        utilization: args.utilization,
+        disk_usage: args.disk_usage,
+        ..Capacity::DEFAULT
+    }
+}
+
 impl Estimate {
     pub(super) fn new(load: Load, args: &ClusterSizeArgs) -> Result<Estimate, String> {
         let mut estimate = Estimate { rows: Vec::new() };
         estimate.add_inputs(load, args);
         estimate.add_storage(load, args);
-        estimate.add_traffic(args);
-        estimate.add_brokers(args)?;
+        let demand = estimate.demand(load, args);
+        estimate.add_traffic(&demand, args);
+        estimate.add_brokers(&demand, &capacity(args))?;
         estimate.add_resources(args);
         estimate.add_zone_traffic(args);
         estimate.add_costs(args);
@@ -102,54 +118,60 @@ impl Estimate {
         };
     }
 
-    fn add_traffic(&mut self, args: &ClusterSizeArgs) {
-        let (peak_in, peak_out) = (self.get("peak_in"), self.get("peak_out"));
-        let writes = peak_in * self.get("replication_factor");
-        self.add("writes", writes, "MiB/s", "peak_in x replication_factor");
-        let reads = match args.local_retention {
-            Some(_) => self.add("reads", peak_out + peak_in, "MiB/s", "peak_out + peak_in for uploads"),
-            None => self.add("reads", peak_out, "MiB/s", "peak_out"),
-        };
-        let network = writes.max(writes - peak_in + reads);
-        self.add("network", network, "MiB/s", "max(writes, writes - peak_in + reads)");
-        let requests = (writes + peak_out) * MIB / args.request_size;
-        self.add("requests", requests, "1/s", "(writes + peak_out) / request_size");
-        let (tls, speed) = (if args.plaintext { 1.0 } else { TLS_FACTOR }, args.core_speed);
-        let factor =
-            self.add("cpu_factor", tls / speed, "", format!("{tls} for TLS / {speed} for core speed"));
-        let cores = requests * CPU_US_PER_REQUEST / 1e6
-            + (writes * CPU_SECONDS_PER_GIB_WRITTEN + reads * CPU_SECONDS_PER_GIB_READ) / 1024.0;
+    fn demand(&self, load: Load, args: &ClusterSizeArgs) -> Demand {
+        Demand {
+            produced: load.peak_in,
+            writes: load.peak_in * self.get("replication_factor"),
+            consumed: load.peak_out,
+            uploaded: args.local_retention.map_or(0.0, |_| load.peak_in),
+            stored_bytes: self.get("disk") * GIB * args.disk_usage,
+            replicas: self.get("replicas"),
+            replication_factor: self.get("replication_factor"),
+            zones: self.get("zones"),
+        }
+    }
+
+    fn add_traffic(&mut self, demand: &Demand, args: &ClusterSizeArgs) {
+        let capacity = capacity(args);
+        let reads = args.local_retention.map_or("peak_out", |_| "peak_out + peak_in for uploads");
+        let disk_reads = "min(peak_out, peak_in) for lag + min(writes - peak_in, peak_in) for rebuilding";
+        for (name, bytes, formula) in [
+            ("writes", demand.writes, "peak_in x replication_factor"),
+            ("reads", demand.reads(), reads),
+            ("disk_reads", demand.disk_reads(), disk_reads),
+            ("network", demand.network(), "max(writes, writes - peak_in + reads)"),
+        ] {
+            self.add(name, bytes / MIB, "MiB/s", formula);
+        }
+        self.add("requests", demand.requests(&capacity), "1/s", "(writes + peak_out) / request_size");
+        let formula = format!("{} for TLS / {} for core speed", tls_factor(args), args.core_speed);
+        self.add("cpu_factor", capacity.cpu_factor, "", formula);
         let formula = format!(
             "(requests x {CPU_US_PER_REQUEST} us + writes x {CPU_SECONDS_PER_GIB_WRITTEN} s/GiB \
              + reads x {CPU_SECONDS_PER_GIB_READ} s/GiB) x cpu_factor"
         );
-        self.add("cpu_traffic", cores * factor, "cores", formula);
+        self.add("cpu_traffic", demand.cores(&capacity), "cores", formula);
     }
 
-    fn add_brokers(&mut self, args: &ClusterSizeArgs) -> Result<(), String> {
-        let (zones, factor) = (self.get("zones"), self.get("replication_factor"));
-        let (disk, network) = (args.disk_throughput / MIB, args.network_throughput / MIB);
-        let cores = f64::from(args.broker_cores);
-        let busy = (self.get("writes") / disk)
-            .max(self.get("network") / network)
-            .max(self.get("cpu_traffic") / cores);
+    fn add_brokers(&mut self, demand: &Demand, capacity: &Capacity) -> Result<(), String> {
+        let network = capacity.network_throughput / MIB;
         let formula = format!(
-            "max(writes / {disk:.0} MiB/s, network / {network:.0} MiB/s, cpu_traffic / {cores}) / utilization"
+            "max((writes + disk_reads) / {:.0} MiB/s, network / {network:.0} MiB/s, cpu_traffic / {}) / utilization",
+            capacity.disk_throughput / MIB,
+            capacity.cores
         );
-        let busy = self.add("for_traffic", busy / args.utilization, "brokers", formula);
-        let full = (self.get("disk") / DISK_GIB_MAX).max(self.get("replicas") / REPLICAS_MAX).max(factor);
+        let busy = self.add("for_traffic", demand.brokers_for_traffic(capacity), "brokers", formula);
         let formula =
             format!("max(disk / {DISK_GIB_MAX} GiB, replicas / {REPLICAS_MAX}, replication_factor)");
-        self.add("for_storage", full, "brokers", formula);
-        if zones > 1.0 {
-            let per_zone = (busy / (zones - 1.0)).max(full / zones).ceil();
+        let full = self.add("for_storage", demand.brokers_for_storage(capacity), "brokers", formula);
+        let brokers = demand.brokers(capacity);
+        if demand.zones > 1.0 {
             let formula = "zones x ceil(max(for_traffic / (zones - 1), for_storage / zones))";
-            self.add("brokers", per_zone * zones, "brokers", formula);
-            self.add("remaining", per_zone * (zones - 1.0), "brokers", "brokers - brokers / zones");
+            self.add("brokers", brokers, "brokers", formula);
+            self.add("remaining", brokers - brokers / demand.zones, "brokers", "brokers - brokers / zones");
         } else {
-            let spare = (factor - 1.0).min(1.0);
-            let formula = format!("ceil(max(for_traffic + {spare}, for_storage))");
-            let brokers = self.add("brokers", (busy + spare).max(full).ceil(), "brokers", formula);
+            let spare = demand.spare_brokers();
+            self.add("brokers", brokers, "brokers", format!("ceil(max(for_traffic + {spare}, for_storage))"));
             self.add("remaining", brokers - spare, "brokers", format!("brokers - {spare}"));
         }
         if self.get("brokers") > BROKERS_MAX {
@@ -158,7 +180,7 @@ impl Estimate {
                  check the units, or use --local-retention or larger brokers"
             ));
         }
-        let needed = (busy.max(full) / factor).max(self.get("network") / network).ceil();
+        let needed = (busy.max(full) / demand.replication_factor).max(self.get("network") / network).ceil();
         if needed > self.get("partitions") {
             return Err(format!(
                 "the load of a partition exceeds a broker; raise --partitions to {needed} or more"

@@ -1,21 +1,14 @@
 //! Reads and writes the JSON files of `kafka-reassign-partitions` and `kafka-leader-election`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use admin::client::Client;
 use admin::reassignments::Assignment;
+use admin::reassignments::log_dirs::Placed;
 use protocol::{Str, text_file};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
-
-/// A replica with a target log directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
-    pub key: NamedPartition,
-    pub broker: i32,
-    pub log_dir: Str,
-}
 
 /// Lets the broker choose the directory.
 const ANY: &str = "any";
@@ -51,9 +44,14 @@ fn parse(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
-pub(crate) async fn write(client: &Client, path: &Path, assignment: &Assignment) -> Result<(), String> {
+pub(crate) async fn write(
+    client: &Client,
+    path: &Path,
+    assignment: &Assignment,
+    placed: &[Placed],
+) -> Result<(), String> {
     let name = path.display().to_string();
-    let text = format!("{:#}\n", to_json(assignment));
+    let text = format!("{:#}\n", to_json(assignment, placed));
     let (path, dir) = (path.to_owned(), directory(path));
     // Write atomically: this may be the only rollback file.
     let job = move |fs: &host::Fs| fs.atomic_write(&path, text.as_bytes());
@@ -69,8 +67,18 @@ fn directory(path: &Path) -> std::path::PathBuf {
     }
 }
 
-fn to_json(assignment: &Assignment) -> Value {
-    let partition = |((topic, index), replicas): &(NamedPartition, Vec<i32>)| json!({ "topic": topic.as_str(), "partition": index, "replicas": replicas });
+fn to_json(assignment: &Assignment, placed: &[Placed]) -> Value {
+    let dirs: BTreeMap<_, _> =
+        placed.iter().map(|it| ((it.key.clone(), it.broker), it.log_dir.as_str())).collect();
+    let partition = |(key, replicas): &(NamedPartition, Vec<i32>)| {
+        let mut entry = json!({ "topic": key.0.as_str(), "partition": key.1, "replicas": replicas });
+        let log_dirs: Vec<&str> =
+            replicas.iter().map(|id| dirs.get(&(key.clone(), *id)).copied().unwrap_or(ANY)).collect();
+        if log_dirs.iter().any(|dir| *dir != ANY) {
+            entry["log_dirs"] = log_dirs.into();
+        }
+        entry
+    };
     json!({ "version": 1, "partitions": assignment.iter().map(partition).collect::<Vec<_>>() })
 }
 
@@ -169,7 +177,7 @@ mod tests {
     fn a_written_plan_reads_back() {
         let plan: Assignment =
             vec![((Str::from_static("t"), 0), vec![3, 1]), ((Str::from_static("u"), 2), vec![2])];
-        assert_eq!(assignment(&named(to_json(&plan))), Ok(plan));
+        assert_eq!(assignment(&named(to_json(&plan, &[]))), Ok(plan));
     }
 
     #[test]

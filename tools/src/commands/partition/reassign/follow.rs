@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
-use admin::reassignments::{Assignment, read_topics, seen};
+use admin::reassignments::{Assignment, dead_targets, read_topics, seen};
+use admin::replica_sizes::{CopyProgress, copy_progress};
 use admin::wait_limit::WaitLimit;
 use wire::client::NamedPartition;
 
@@ -57,11 +58,14 @@ pub(super) async fn until_done(
     let followers: BTreeSet<(i32, NamedPartition)> = targets.iter().flat_map(added).collect();
     let mut is_in_time = true;
     let mut responded = clock.now();
+    let mut reported = BTreeSet::new();
     let still = loop {
         let begun = clock.now();
         match poll(client, targets, &followers).await {
-            Ok((still, _)) if still.is_empty() || !is_in_time => break still,
-            Ok((still, bytes)) => {
+            Ok(Poll { still, .. }) if still.is_empty() || !is_in_time => break still,
+            Ok(Poll { still, bytes, dead }) => {
+                dead.difference(&reported).for_each(|id| progress.say(&blocked_by(*id)));
+                reported = dead;
                 responded = clock.now();
                 let done = targets.len() - still.len();
                 let text = format!("{done} of {} partitions done{}", targets.len(), bytes.caveat());
@@ -88,20 +92,30 @@ pub(super) async fn until_done(
     Ok(output)
 }
 
-/// The partitions that are still moving, with the copied and total bytes of the new replicas.
+#[derive(Default)]
+struct Poll {
+    /// The partitions that are still moving.
+    still: BTreeSet<NamedPartition>,
+    bytes: CopyProgress,
+    /// The targets that are down.
+    dead: BTreeSet<i32>,
+}
+
 async fn poll(
     client: &Client,
     targets: &Assignment,
     followers: &BTreeSet<(i32, NamedPartition)>,
-) -> Result<(BTreeSet<NamedPartition>, admin::replica_sizes::CopyProgress), String> {
-    let ongoing = cluster_state::reassignments(client).await?;
-    let keys = targets.iter().map(|(key, _)| key);
-    let still: BTreeSet<NamedPartition> = keys.filter(|key| ongoing.contains_key(*key)).cloned().collect();
-    if still.is_empty() {
-        return Ok((still, Default::default()));
+) -> Result<Poll, String> {
+    let mut ongoing = cluster_state::reassignments(client).await?;
+    let own: BTreeMap<_, _> = targets.iter().filter_map(|(key, _)| ongoing.remove_entry(key)).collect();
+    if own.is_empty() {
+        return Ok(Poll::default());
     }
-    let leaders = leaders(client, targets).await?;
-    Ok((still, admin::replica_sizes::copy_progress(client, followers, &leaders).await))
+    let state = read_topics(client, targets).await?;
+    let leaders = state.partitions.iter().filter_map(|p| Some((p.key(), p.leader?))).collect();
+    let bytes = copy_progress(client, followers, &leaders).await;
+    let dead = dead_targets(&state.brokers, &own);
+    Ok(Poll { still: own.into_keys().collect(), bytes, dead })
 }
 
 /// The replicas before the reassignment.
@@ -150,12 +164,16 @@ pub(super) async fn moving(
 /// Adds a note for each broker that is down and blocks a move.
 fn note_down_brokers(output: &mut Output, state: &ClusterState, still: &BTreeSet<NamedPartition>) {
     let moving = state.partitions.iter().filter(|p| still.contains(&p.key()));
-    let is_down = |id: &&i32| state.brokers.get(*id).is_none_or(|broker| broker.is_fenced);
-    for id in moving.flat_map(|p| &p.adding).filter(is_down).collect::<BTreeSet<_>>() {
-        output.note(format!(
-            "broker {id} is down: moves to it are blocked until it is back or you cancel them with --cancel"
-        ));
+    for id in moving.flat_map(|p| &p.adding).filter(|id| !state.is_up(**id)).collect::<BTreeSet<_>>() {
+        output.note(blocked_by(*id));
     }
+}
+
+fn blocked_by(id: i32) -> String {
+    format!(
+        "broker {id} is down: moves to it are blocked until it is back or you cancel them with --cancel; a new run \
+         of `weir broker drain` or `weir cluster rebalance` selects other brokers"
+    )
 }
 
 /// One row for each target. A partition that has stopped moving on other brokers than planned is a failure.
@@ -185,9 +203,4 @@ async fn report(
         output.row(row(key, &replicas, target, word));
     }
     Ok(output)
-}
-
-async fn leaders(client: &Client, targets: &Assignment) -> Result<BTreeMap<NamedPartition, i32>, String> {
-    let state = read_topics(client, targets).await?;
-    Ok(state.partitions.iter().filter_map(|p| Some((p.key(), p.leader?))).collect())
 }

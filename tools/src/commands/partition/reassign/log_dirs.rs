@@ -1,75 +1,15 @@
-//! Applies the log directories of a plan (AlterReplicaLogDirs, DescribeLogDirs).
-//!
-//! A broker receives the directory of a new replica before the reassignment starts. It moves an existing replica in the
-//! background while serving reads and writes. The rollback file that Kafka's tool prints has a directory for every
-//! replica.
+//! Follows and cancels the moves of a plan between log directories. The rollback file that Kafka's tool prints has a
+//! directory for every replica.
 
-use std::collections::BTreeMap;
-
-use admin::advice;
 use admin::client::Client;
 use admin::cluster_state;
+use admin::reassignments::log_dirs::{Placed, assign, by_broker};
 use admin::wait_limit::WaitLimit;
-use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsResponse};
-use protocol::{ErrorCode, Str};
+use protocol::Str;
+use protocol::messages::DescribeLogDirsResponse;
 
-use super::file::Placed;
 use crate::output::Output;
 use crate::progress::Progress;
-
-fn by_broker(wanted: &[Placed]) -> BTreeMap<i32, Vec<&Placed>> {
-    admin::by_key(wanted.iter().map(|placed| (placed.broker, placed)))
-}
-
-/// Requests the target directories. Fails at the first rejected replica.
-pub(super) async fn assign(client: &Client, wanted: &[Placed]) -> Result<(), String> {
-    for (broker, wanted) in by_broker(wanted) {
-        let response = client.call_broker(broker, &request(&wanted)).await.map_err(|error| {
-            let why = error.full_message();
-            format!("cannot apply the log_dirs of the plan: {why}; use \"any\" to let the broker choose")
-        })?;
-        for topic in &response.results {
-            for p in &topic.partitions {
-                let what = format!("{}-{} on broker {broker}", topic.topic_name, p.partition_index);
-                check(&what, ErrorCode::from_code(p.error_code))?;
-            }
-        }
-    }
-    Ok(())
-}
-
-fn request(wanted: &[&Placed]) -> AlterReplicaLogDirsRequest {
-    let mut dirs: BTreeMap<&Str, BTreeMap<&Str, Vec<i32>>> = BTreeMap::new();
-    for placed in wanted {
-        let (topic, index) = &placed.key;
-        dirs.entry(&placed.log_dir).or_default().entry(topic).or_default().push(*index);
-    }
-    let topic = |(name, partitions): (&Str, Vec<i32>)| AlterReplicaLogDirTopic {
-        name: name.clone(),
-        partitions,
-        ..Default::default()
-    };
-    let dir = |(path, topics): (&Str, BTreeMap<&Str, Vec<i32>>)| AlterReplicaLogDir {
-        path: path.clone(),
-        topics: topics.into_iter().map(topic).collect(),
-        ..Default::default()
-    };
-    AlterReplicaLogDirsRequest { dirs: dirs.into_iter().map(dir).collect(), ..Default::default() }
-}
-
-fn check(what: &str, error: ErrorCode) -> Result<(), String> {
-    match error {
-        // ReplicaNotAvailable: the broker will create the replica in that directory later.
-        // The same applies if it does not know a new topic yet.
-        ErrorCode::None | ErrorCode::ReplicaNotAvailable | ErrorCode::UnknownTopicOrPartition => Ok(()),
-        ErrorCode::UnsupportedVersion => Err(format!(
-            "{what} is in another log directory, and the broker does not support moves between \
-             directories; use \"any\" to leave it in place"
-        )),
-        error => Err(advice::sentence(what, error, None)),
-    }
-}
 
 /// The location of a replica, as reported by its broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -172,20 +112,8 @@ pub(super) async fn cancel(client: &Client, wanted: &[Placed]) -> Result<usize, 
     let back: Vec<Placed> = moving
         .filter_map(|(placed, place)| Some(Placed { log_dir: place.log_dir?, ..placed.clone() }))
         .collect();
-    assign(client, &back).await?;
-    Ok(back.len())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_future_replica_is_accepted_and_an_unsupported_move_is_an_error() {
-        assert_eq!(check("t-0 on broker 1", ErrorCode::ReplicaNotAvailable), Ok(()));
-        let message = check("t-0 on broker 1", ErrorCode::UnsupportedVersion).expect_err("it is there");
-        assert!(message.starts_with("t-0 on broker 1 is in another") && message.contains("any"), "{message}");
-        let message = check("t-0 on broker 1", ErrorCode::LogDirNotFound).expect_err("there is none");
-        assert!(message.contains("weir cluster log-dirs"), "{message}");
+    if !client.is_dry_run {
+        assign(client, &back).await?;
     }
+    Ok(back.len())
 }
