@@ -28,9 +28,15 @@ controller:
   podAnnotations: {}
 
 broker:
-  # After an increase, run `weir cluster rebalance` to move replicas to the new brokers. A decrease first drains the
-  # removed brokers; if that is impossible, the upgrade fails.
+  # After an increase, `weir cluster rebalance` or weir.balancer.mode=balance moves replicas to the new brokers. A
+  # decrease first drains the removed brokers; if that is impossible, the upgrade fails.
   replicas: 3
+  # The number of brokers follows the load, from `replicas` to `maxReplicas`. It sets weir.balancer.mode=balance.
+  # Describe one broker with the settings weir.balancer.broker.*.
+  autoscaling:
+    enabled: false
+    maxReplicas: 9
+    intervalSeconds: 30
   volume:
     # You can increase this later. Brokers expand their volumes, which does not itself need a restart.
     size: 100Gi
@@ -46,6 +52,8 @@ broker:
     requests: {cpu: 500m, memory: 512Mi}
   # How long a terminating pod may wait for other replicas, so that produce requests are not rejected.
   shutdownWaitSeconds: 60
+  # How long the balancer waits for a broker that a rollout has stopped. 0: as long as for any other broker.
+  maintenanceSeconds: 3600
   # Apply changes only to this many brokers, those with the highest ids. 0: all brokers.
   canaries: 0
   podSpec: {}

@@ -5,6 +5,7 @@ broker:
   replicas: 7
   volume: {size: 1Ti, storageClass: fast, autoscaling: {enabled: true, targetPercent: 70, maxSize: 8Ti}}
   canaries: 1
+  autoscaling: {enabled: true, maxReplicas: 12}
   podSpec: {nodeSelector: {disk: nvme}, tolerations: [{key: kafka, operator: Exists}], priorityClassName: high}
   podLabels: {team: data}
   podAnnotations: {note: "yes"}

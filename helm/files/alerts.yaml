@@ -96,8 +96,53 @@ groups:
           summary: 'Brokers of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are fenced: {{ $value }}.'
           description: >-
             The controllers receive no heartbeats from these brokers, and clients do not use them. Find them with `weir
-            broker list`. Start them, or check that they can reach the controllers. To remove a broker permanently, run
-            `weir broker unregister ID`.
+            broker list`. Start them, or check that they can reach the controllers. If a broker is lost, `weir cluster
+            balancer` shows when its replicas are replaced, and `weir broker drain ID --execute` replaces them now.
+            Afterwards, run `weir broker unregister ID`.
+
+      - alert: HealingBlocked
+        expr: max by (namespace, job) (weir_balancer_healing_blocked{job="weir"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The balancer of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} cannot heal the cluster.'
+          description: >-
+            Replicas are lost or a disk is filling up, and the balancer cannot or may not move them. `weir cluster
+            balancer` names the obstacle, such as a missing rack or a lack of disk space.
+
+      - alert: RackPlacementBroken
+        expr: max by (namespace, job) (weir_balancer_rack_violations{job="weir"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Partitions of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are in too few racks: {{ $value }}.'
+          description: >-
+            The loss of one rack can stop their writes. `weir cluster balancer` shows why the replicas have not moved,
+            and `weir cluster rebalance` plans the repair.
+
+      - alert: BrokersSkewed
+        expr: max by (namespace, job) (weir_balancer_skew_percent{job="weir"}) > 50
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A broker of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is {{ $value }} % away from its share of the load.'
+          description: >-
+            Run `weir cluster rebalance`, or set weir.balancer.mode=balance. If one partition causes the skew, give its
+            topic more partitions or better keys.
+
+      - alert: BrokerSlow
+        expr: max by (namespace, job) (weir_balancer_slow_brokers{job="weir"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A broker of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is much slower than the others.'
+          description: >-
+            Other brokers lead its partitions until it recovers. `weir cluster balancer` names it. Check its disks, its
+            CPU and its network.
 
       - alert: DiskDamagesRecords
         expr: weir_log_dir_damage_found_total{job="weir"} > 0

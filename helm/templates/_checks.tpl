@@ -8,6 +8,11 @@ names the value and the fix. */}}
 {{- if and .Values.combined (lt $brokers $controllers) }}
 {{- fail (printf "broker.replicas is %d, but with combined=true all %d controllers are brokers: use %d or more, or fewer controllers" $brokers $controllers $controllers) }}
 {{- end }}
+{{- with .Values.broker.autoscaling }}
+{{- if and .enabled (lt (int .maxReplicas) $brokers) }}
+{{- fail (printf "broker.autoscaling.maxReplicas is %d, but broker.replicas, the minimum, is %d: raise maxReplicas" (int .maxReplicas) $brokers) }}
+{{- end }}
+{{- end }}
 {{- with .Values.broker.volume }}
 {{- if and .autoscaling.enabled (gt (int64 (include "weir.bytes" .size)) (int64 (include "weir.bytes" .autoscaling.maxSize))) }}
 {{- fail (printf "broker.volume.size is %s, but broker.volume.autoscaling.maxSize is %s: raise maxSize" .size .autoscaling.maxSize) }}

@@ -1,10 +1,13 @@
 {{/* A pod that runs `weir` commands in order and exits: {root, commands: argument lists, files: files from Secrets,
 keyed by their path in /etc/weir, usesStore: whether the commands get the credentials of the object store,
-variables: for each command, its environment variables from Secrets}. */}}
+variables: for each command, its environment variables from Secrets, account: a service account whose token they get}. */}}
 {{- define "weir.commands" -}}
 {{- $root := .root }}{{ $last := last .commands -}}
 restartPolicy: {{ .restartPolicy | default "Never" }}
-automountServiceAccountToken: false
+{{- with .account }}
+serviceAccountName: {{ . }}
+{{- end }}
+automountServiceAccountToken: {{ not (empty .account) }}
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true

@@ -32,20 +32,37 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{/* The first id of broker-only nodes. Controller ids start at 0, so the ranges do not overlap. */}}
 {{- define "weir.firstBroker" -}}100{{- end }}
 
-{{/* The number of broker-only nodes. */}}
-{{- define "weir.brokersAlone" -}}
-{{- if .Values.combined }}{{ sub (int .Values.broker.replicas) (int .Values.controller.replicas) }}{{ else }}{{ int .Values.broker.replicas }}{{ end }}
+{{/* The highest number of broker-only nodes. */}}
+{{- define "weir.brokersAloneMax" -}}
+{{- $brokers := .Values.broker.replicas }}
+{{- if (.Values.broker.autoscaling).enabled }}{{ $brokers = .Values.broker.autoscaling.maxReplicas }}{{ end }}
+{{- sub (int $brokers) (ternary (int .Values.controller.replicas) 0 .Values.combined) }}
 {{- end }}
 
-{{/* The StatefulSets. A node's id is the ordinal of its pod. `values` is the key of the set's values. */}}
+{{/* The number of broker-only nodes. An upgrade keeps what the autoscaler has set, within the limits. */}}
+{{- define "weir.brokersAlone" -}}
+{{- $count := sub (int .Values.broker.replicas) (ternary (int .Values.controller.replicas) 0 .Values.combined) }}
+{{- if (.Values.broker.autoscaling).enabled }}
+{{- /* Many templates need the number, and all must see the same. */}}
+{{- if not (hasKey .Release "installedBrokers") }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-broker" (include "weir.name" .)) }}
+{{- $_ := set .Release "installedBrokers" (dig "spec" "replicas" 0 $installed) }}
+{{- end }}
+{{- $count = max $count (min (int .Release.installedBrokers) (int (include "weir.brokersAloneMax" .))) }}
+{{- end }}
+{{- $count }}
+{{- end }}
+
+{{/* The StatefulSets. A node's id is the ordinal of its pod. `values` is the key of the set's values, and
+`limit` the number of pods that it can grow to. */}}
 {{- define "weir.sets" -}}
 {{- if .Values.combined }}
-- {name: node, first: 0, replicas: {{ int .Values.controller.replicas }}, roles: "broker,controller", values: broker}
+- {name: node, first: 0, replicas: {{ int .Values.controller.replicas }}, limit: {{ int .Values.controller.replicas }}, roles: "broker,controller", values: broker}
 {{- else }}
-- {name: controller, first: 0, replicas: {{ int .Values.controller.replicas }}, roles: controller, values: controller}
+- {name: controller, first: 0, replicas: {{ int .Values.controller.replicas }}, limit: {{ int .Values.controller.replicas }}, roles: controller, values: controller}
 {{- end }}
-{{- with int (include "weir.brokersAlone" .) }}
-- {name: broker, first: {{ include "weir.firstBroker" $ }}, replicas: {{ . }}, roles: broker, values: broker}
+{{- with int (include "weir.brokersAloneMax" .) }}
+- {name: broker, first: {{ include "weir.firstBroker" $ }}, replicas: {{ include "weir.brokersAlone" $ }}, limit: {{ . }}, roles: broker, values: broker}
 {{- end }}
 {{- end }}
 

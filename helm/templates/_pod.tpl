@@ -6,12 +6,17 @@ pod. */}}
 app.kubernetes.io/component: {{ .set.name }}
 {{- end }}
 
+{{/* Empty without maintenance. The values of release 0.2.0 lack the key. */}}
+{{- define "weir.maintenanceSeconds" -}}
+{{- with int (dig "maintenanceSeconds" 3600 .Values.broker) }}{{ . }}{{ end }}
+{{- end }}
+
 {{- define "weir.podSpec" -}}
 {{- $broker := .root.Values.broker }}{{ $isBroker := contains "broker" .set.roles }}{{ $selected := include "weir.podLabels" . -}}
 serviceAccountName: {{ include "weir.name" .root }}
-automountServiceAccountToken: {{ and $isBroker $broker.volume.autoscaling.enabled }}
+automountServiceAccountToken: {{ and $isBroker (or $broker.volume.autoscaling.enabled (ne (include "weir.maintenanceSeconds" .root) "")) }}
 enableServiceLinks: false # The variables of a Service named weir, such as WEIR_PORT, would be read as settings.
-terminationGracePeriodSeconds: {{ ternary (add 30 (int $broker.shutdownWaitSeconds)) 30 $isBroker }}
+terminationGracePeriodSeconds: {{ ternary (add 40 (int $broker.shutdownWaitSeconds)) 30 $isBroker }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -51,6 +56,10 @@ env:
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
   - name: RACK
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .root.Values.rackLabel }}']"}}
+{{- if $isBroker }}
+  - name: POD_REVISION
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}
+{{- end }}
   - name: MACHINE
     valueFrom: {fieldRef: {fieldPath: status.hostIP}}
   # Use a subdirectory, because some file systems create their own directory in the volume's root.
@@ -80,6 +89,12 @@ ports:
 {{- end }}
 {{- if contains "controller" .set.roles }}
   - {name: controller, containerPort: 9093}
+{{- end }}
+{{- with and $isBroker (include "weir.maintenanceSeconds" .root) }}
+# The balancer does not replace the replicas of a broker that a rollout has stopped.
+lifecycle:
+  preStop:
+    exec: {command: [weir, cluster, pre-stop, {{ include "weir.name" $.root }}-{{ $.set.name }}, --for, {{ . }}s]}
 {{- end }}
 livenessProbe:
   httpGet: {path: /healthz, port: http{{ if include "weir.hasHttps" .root }}, scheme: HTTPS{{ end }}}

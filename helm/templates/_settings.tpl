@@ -18,6 +18,9 @@ share.coordinator.state.topic.replication.factor={{ $replicas }}
 min.insync.replicas={{ max 1 (sub $replicas 1) }}
 transaction.state.log.min.isr={{ max 1 (sub $replicas 1) }}
 share.coordinator.state.topic.min.isr={{ max 1 (sub $replicas 1) }}
+{{- if ($values.broker.autoscaling).enabled }}
+weir.balancer.mode=balance
+{{- end }}
 {{- if contains "broker" .set.roles }}
 {{ include "weir.brokerProperties" . }}
 {{- else }}{{ include "weir.providers" (dict "root" $root "names" list) }}

@@ -7,7 +7,7 @@ needs no new certificate. */}}
 {{- if and .Values.external.type (not .Values.security.externalSecret) }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
 {{- if contains "broker" $set.roles }}
-{{- range $ordinal := until (int $set.replicas) }}
+{{- range $ordinal := until (int $set.limit) }}
 {{- $hosts = append $hosts (include "weir.externalHost" (dict "root" $ "id" (add $set.first $ordinal))) }}
 {{- end }}
 {{- end }}

@@ -57,7 +57,7 @@ spec:
 {{- define "weir.updateFrom" -}}
 {{- $canaries := int .root.Values.broker.canaries }}
 {{- if or (eq $canaries 0) (not (contains "broker" .set.roles)) }}0
-{{- else if eq .set.name (last (include "weir.sets" .root | fromYamlArray)).name }}{{ max 0 (sub (int .set.replicas) $canaries) }}
+{{- else if or (eq .set.name "broker") (eq (include "weir.brokersAlone" .root) "0") }}{{ max 0 (sub (int .set.replicas) $canaries) }}
 {{- else }}{{ .set.replicas }}
 {{- end }}
 {{- end }}

@@ -44,7 +44,7 @@ spec:
 {{- if .Values.external.type }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
 {{- if contains "broker" $set.roles }}
-{{- range $ordinal := until (int $set.replicas) }}
+{{- range $ordinal := until (int $set.limit) }}
 {{- include "weir.externalService" (dict "root" $ "set" $set "id" (add $set.first $ordinal)) }}
 {{- end }}
 {{- end }}

@@ -13,7 +13,7 @@ data:
     {{- include "weir.clientProperties" . | nindent 4 }}
 {{- end }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
-{{- range $ordinal := until (int $set.replicas) }}
+{{- range $ordinal := until (int $set.limit) }}
 {{- $id := add $set.first $ordinal }}
   {{ $id }}.properties: |
     {{- include "weir.properties" (dict "root" $ "set" $set "id" $id) | nindent 4 }}

@@ -83,3 +83,15 @@ tests:
   - it: an upgrade that does not change TLS prints no such command
     template: NOTES.txt
     asserts: [{notMatchRegexRaw: {pattern: "delete pods"}}]
+  - it: an upgrade keeps the number of brokers that the autoscaler has set
+    set: {broker.autoscaling: {enabled: true, maxReplicas: 9}}
+    template: nodes.yaml
+    documentSelector: {path: metadata.name, value: weir-broker}
+    asserts: [{equal: {path: spec.replicas, value: 5}}]
+  - it: brokers above a lower maximum are drained
+    set: {broker.autoscaling: {enabled: true, maxReplicas: 4}}
+    template: fewer-brokers.yaml
+    documentSelector: {path: metadata.name, value: weir-drain}
+    asserts:
+      - equal: {path: 'metadata.annotations["helm.sh/hook"]', value: "pre-upgrade,pre-rollback"}
+      - contains: {path: "spec.template.spec.containers[0].args", content: "104"}

@@ -56,3 +56,15 @@ tests:
     template: monitoring.yaml
     set: {monitoring.alerts: true}
     asserts: [{matchRegex: {path: "spec.groups[0].rules[0].expr", pattern: 'job="weir-nodes",namespace="kafka"'}}]
+  - it: a broker begins its maintenance before a rollout stops it
+    template: nodes.yaml
+    set: {combined: true, broker.volume.autoscaling.enabled: false}
+    asserts:
+      - equal: {path: "spec.template.spec.containers[0].lifecycle.preStop.exec.command", value: [weir, cluster, pre-stop, weir-node, --for, 3600s]}
+      - equal: {path: spec.template.spec.automountServiceAccountToken, value: true}
+  - it: without maintenance and growing volumes, brokers have no access to Kubernetes
+    template: nodes.yaml
+    set: {combined: true, broker.volume.autoscaling.enabled: false, broker.maintenanceSeconds: 0}
+    asserts:
+      - notExists: {path: "spec.template.spec.containers[0].lifecycle"}
+      - equal: {path: spec.template.spec.automountServiceAccountToken, value: false}

@@ -234,7 +234,7 @@ case $command in
   helm | helm4)
     inside env HELM_CACHE_HOME="$run/helm" HELM_CONFIG_HOME="$run/helm" HELM_DATA_HOME="$run/helm" "$home/bin/$command" --kubeconfig "$conf/admin.kubeconfig" "$@"
     ;;
-  weir) client env WEIR_BOOTSTRAP="${WEIR_BOOTSTRAP:-weir-broker-100.weir-nodes:9092,weir-broker-101.weir-nodes:9092}" "$here/../../target/release/weir" "$@" ;;
+  weir) client env -u WEIR_BINARY WEIR_BOOTSTRAP="${WEIR_BOOTSTRAP:-weir-broker-100.weir-nodes:9092,weir-broker-101.weir-nodes:9092}" "${WEIR_BINARY:-$here/../../target/release/weir}" "$@" ;;
   power-off) power_off "$1" ;;
   power-on) kubelet "$1" ;;
   limit) if [ "$1" = none ]; then rm -f "$run/volumes/limit"; else echo "$1" > "$run/volumes/limit"; fi ;;

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
 mod machines;
+mod scaling;
 mod steps;
 
 use std::io::Write as _;
@@ -39,6 +40,13 @@ const STEPS: &[(&str, Step)] = &[
     ("larger volumes than the quota allows", steps::quota),
 ];
 
+const SCALING_STEPS: &[(&str, Step)] = &[
+    ("more load adds a broker", scaling::grow),
+    ("an upgrade gets stuck", scaling::stuck_upgrade),
+    ("a broker cannot be scheduled", scaling::unschedulable_broker),
+    ("less load removes a broker", scaling::shrink),
+];
+
 /// Past the harness of tests, which keeps what passes to itself.
 fn say(text: &str) {
     std::io::stderr().write_all(format!("{text}\n").as_bytes()).ok();
@@ -47,29 +55,42 @@ fn say(text: &str) {
 #[test]
 #[ignore = "`make k8s`: needs root, and a Kubernetes that is fetched or built first"]
 fn a_release_survives_upgrades_and_disruptions_on_kubernetes() {
-    let (machines, begun) = (Machines::start(), Instant::now());
-    steps::install(&machines);
-    say(&format!("installed and tested after {:.0} s", begun.elapsed().as_secs_f64()));
-    machines.weir(&["topic", "create", TOPIC, "--partitions", &PARTITIONS.to_string()]);
-    let client = script();
-    let mut load =
-        Load::start(&[client.to_str().unwrap(), "client"], BOOTSTRAP, TOPIC, PARTITIONS, "consumer");
-    WAIT.until("clients write and read", || {
-        load.is_acknowledged_since(begun, PARTITIONS) && !load.polled().is_empty()
-    });
-    for (what, step) in STEPS {
-        let from = Instant::now();
-        step(&machines);
-        let healed = Instant::now();
-        WAIT.until("every partition takes records", || load.is_acknowledged_since(healed, PARTITIONS));
-        WAIT.until("all replicas are in sync", || steps::lacks_nothing(&machines));
-        let (took, silence) = (from.elapsed(), load::silence(&load.said(), from, Instant::now()));
-        say(&format!("{what}: {:.0} s; silence {:.1} s", took.as_secs_f64(), silence.as_secs_f64()));
-    }
+    let machines = Machines::start();
+    let mut load = run_under_load(&machines, &["image.tag=one"], STEPS);
     steps::small_release(&machines);
     steps::storage_policy(&machines);
     check(&machines, &mut load);
     steps::secured_release();
+}
+
+#[test]
+#[ignore = "`make k8s SCENARIO=scales`"]
+fn a_release_scales_and_heals_itself_on_kubernetes() {
+    let machines = Machines::start();
+    check(&machines, &mut run_under_load(&machines, scaling::VALUES, SCALING_STEPS));
+}
+
+/// Installs a release with `values`, starts the clients and takes the steps. The clients keep running.
+fn run_under_load(machines: &Machines, values: &[&str], scenario: &[(&str, Step)]) -> Load {
+    let begun = Instant::now();
+    steps::install(machines, values);
+    say(&format!("installed and tested after {:.0} s", begun.elapsed().as_secs_f64()));
+    machines.weir(&["topic", "create", TOPIC, "--partitions", &PARTITIONS.to_string()]);
+    let client = script();
+    let load = Load::start(&[client.to_str().unwrap(), "client"], BOOTSTRAP, TOPIC, PARTITIONS, "consumer");
+    WAIT.until("clients write and read", || {
+        load.is_acknowledged_since(begun, PARTITIONS) && !load.polled().is_empty()
+    });
+    for (what, step) in scenario {
+        let from = Instant::now();
+        step(machines);
+        let healed = Instant::now();
+        WAIT.until("every partition takes records", || load.is_acknowledged_since(healed, PARTITIONS));
+        WAIT.until("all replicas are in sync", || steps::lacks_nothing(machines));
+        let (took, silence) = (from.elapsed(), load::silence(&load.said(), from, Instant::now()));
+        say(&format!("{what}: {:.0} s; silence {:.1} s", took.as_secs_f64(), silence.as_secs_f64()));
+    }
+    load
 }
 
 /// Nothing is lost, nothing is there twice, and no producer was refused for good.
@@ -102,8 +123,11 @@ fn check(machines: &Machines, load: &mut Load) {
     }
 }
 
-/// The image of `make package`, of the binary that was built last.
+/// The archive in `K8S_IMAGE`, or the image of `make package` for the binary that was built last.
 fn image() -> String {
+    if let Ok(archive) = std::env::var("K8S_IMAGE") {
+        return archive;
+    }
     let out = root().join("target/package");
     let mut package = std::process::Command::new(root().join("tools/package/package.sh"));
     package.arg(&out);

@@ -11,7 +11,12 @@ use super::machines::{Machines, WAIT};
 const GIB: f64 = 1_073_741_824.0;
 
 /// A command of Helm with the chart and what all releases here have; `more`: further values.
-fn helm(machines: &Machines, helm: &str, command: &[&str], more: &[&str]) -> Result<String, String> {
+pub(crate) fn helm(
+    machines: &Machines,
+    helm: &str,
+    command: &[&str],
+    more: &[&str],
+) -> Result<String, String> {
     let chart = root().join("helm");
     let values = root().join("tests/k8s/values.yaml");
     let (chart, values) = (chart.to_str().unwrap(), values.to_str().unwrap());
@@ -21,7 +26,7 @@ fn helm(machines: &Machines, helm: &str, command: &[&str], more: &[&str]) -> Res
     machines.try_run(&args)
 }
 
-fn upgrade_to(machines: &Machines, values: &[&str]) {
+pub(crate) fn upgrade_to(machines: &Machines, values: &[&str]) {
     let output = helm(machines, "helm4", &["upgrade", "weir", "--wait", "--timeout", "300s"], values);
     output.unwrap_or_else(|why| panic!("{values:?}: {why}"));
 }
@@ -36,7 +41,7 @@ fn pods(machines: &Machines) -> BTreeMap<String, String> {
     pods.map(|pod| (text(&pod["metadata"]["name"]), text(&pod["metadata"]["uid"]))).collect()
 }
 
-fn brokers(machines: &Machines) -> Vec<Value> {
+pub(crate) fn brokers(machines: &Machines) -> Vec<Value> {
     machines.weir(&["broker", "list"]).as_array().expect("rows").clone()
 }
 
@@ -48,13 +53,12 @@ pub(crate) fn lacks_nothing(machines: &Machines) -> bool {
 }
 
 /// Pods that may do nothing that a restricted namespace forbids, a broker in each zone, and the chart's own test.
-pub(crate) fn install(machines: &Machines) {
+pub(crate) fn install(machines: &Machines, values: &[&str]) {
     let image = image();
     machines.run(&["image", &image, "one"]);
     machines.run(&["image", &image, "two"]);
     machines.kubectl(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted"]);
-    let installed =
-        helm(machines, "helm4", &["install", "weir", "--wait", "--timeout", "180s"], &["image.tag=one"]);
+    let installed = helm(machines, "helm4", &["install", "weir", "--wait", "--timeout", "180s"], values);
     installed.unwrap_or_else(|why| panic!("{why}"));
     machines.run(&["helm4", "test", "weir", "--timeout", "60s"]);
     let racks: BTreeSet<String> = brokers(machines).iter().map(|broker| broker["rack"].to_string()).collect();
@@ -158,7 +162,7 @@ pub(crate) fn drained_machine(machines: &Machines) {
     WAIT.until("all pods are ready", || are_ready(machines));
 }
 
-fn are_ready(machines: &Machines) -> bool {
+pub(crate) fn are_ready(machines: &Machines) -> bool {
     let text = machines.kubectl(&["get", "pods", "--no-headers"]);
     text.lines().count() >= 6 && text.lines().all(|line| line.contains("1/1"))
 }

@@ -531,6 +531,7 @@ fn pages_dashboards_and_alerts_name_metrics_that_exist() {
     let modules = std::fs::read_dir(root().join("broker/src/metrics/names")).unwrap();
     names.extend(modules.map(|entry| read(&entry.unwrap().path())));
     names += &read(&root().join("services/delivery/src/service/metrics.rs"));
+    names += &read(&root().join("services/balancer/src/metrics.rs"));
     let mut files = vec![root().join("docs/operating/monitoring.md"), root().join("helm/files/alerts.yaml")];
     let dashboards = std::fs::read_dir(root().join("helm/files/dashboards")).unwrap();
     files.extend(dashboards.map(|entry| entry.unwrap().path()));
