@@ -92,7 +92,8 @@ pub(crate) async fn store(
         ));
     }
     check_size(file)?;
-    let (checked, mut number) = (check::decide(file, &user.store.properties)?, 0);
+    let checked = check::decide(file, &user.store.properties)?;
+    let mut number = 0;
     let decide = &mut |image: &Image| {
         let configuration = read(image, name);
         let count = revisions(&configuration).len();
@@ -122,7 +123,7 @@ pub(crate) async fn store(
         Ok(configuration.change(fields))
     };
     user.update(json!({"configuration": name, "settings": checked.settings}), decide).await?;
-    Ok((number, checked.notes))
+    Ok((number, [checked.notes, checked.obstacles].concat()))
 }
 
 pub(crate) async fn delete(user: &User, name: &str) -> Result<()> {
@@ -149,9 +150,11 @@ pub(crate) async fn apply(
     operation_id: &str,
 ) -> Result<Plan> {
     user.check_cluster(Operation::AlterConfigs)?;
-    let (store, mut result) = (&user.store, Plan::default());
+    let store = &user.store;
+    let mut result = Plan::default();
     let decide = &mut |image: &Image| {
-        let (log, file) = (OperationLog::read(image), revision.map(|id| file_of(image, id)).transpose()?);
+        let log = OperationLog::read(image);
+        let file = revision.map(|id| file_of(image, id)).transpose()?;
         let checked = check::decide(&file.unwrap_or_default(), &store.properties)?;
         let plan::Decision { plan, defaults, owned } =
             plan::decide(image, &store.server, log.0.json(OWNED), checked)?;
@@ -164,13 +167,13 @@ pub(crate) async fn apply(
             Some(Consent::ClusterVersion(version)) => log.check_version(version)?,
             _ => {}
         }
-        let (time_ms, changes) = (store.now_ms(), plan.changes.clone());
+        let time_ms = store.now_ms();
         let application = Application {
             time_ms,
             user: user.principal.to_string(),
             before: applied(image),
             after: revision.cloned(),
-            changes,
+            changes: plan.changes.clone(),
         };
         let work = Work::Configure(revision.map(|id| (resource_of(&read(image, &id.name)), id.number)));
         let mut fields = log.add(operation_id, work, time_ms);
@@ -182,6 +185,8 @@ pub(crate) async fn apply(
     };
     if consent.is_some() {
         user.update(json!({"revision": revision.map(ToString::to_string)}), decide).await?;
+        // The API of MSK has no place for a plan.
+        tracing::info!(changes = ?result.changes, notes = ?result.notes, "applied a configuration");
     } else {
         store.catch_up().await?;
         store.update(decide).await?;

@@ -38,11 +38,15 @@ pub(super) fn decide(
     mut previous: BTreeMap<String, Owned>,
     checked: Checked,
 ) -> Result<Decision> {
+    if !checked.obstacles.is_empty() {
+        return Kind::Invalid.fail(checked.obstacles.join("; "));
+    }
     let present =
         |name: &str| image.configs.value(&ConfigResource::cluster_default(), name).map(Str::to_string);
     // An operator has changed the others since.
     previous.retain(|name, owned| present(name).as_ref() == Some(&owned.value));
-    let (mut defaults, mut owned) = (Fields::new(), BTreeMap::new());
+    let mut defaults = Fields::new();
+    let mut owned = BTreeMap::new();
     for (name, value) in checked.settings {
         let replaced = previous.remove(&name).map_or_else(|| present(&name), |it| it.replaced);
         defaults.insert(name.clone(), Some(value.clone()));
@@ -52,12 +56,10 @@ pub(super) fn decide(
     defaults.retain(|name, value| present(name) != *value);
     let after = image.with(&defaults.iter().map(record).collect::<Vec<_>>());
     owned.iter().try_for_each(|(name, it)| check_effect(&after, name, &it.value))?;
-    let in_effect =
-        |image, name: &str| ConfigLayers::new(image, server, ANY_BROKER).of(name).into_iter().next()?.value;
     let change = |name: &String| SettingChange {
         name: name.clone(),
-        before: in_effect(image, name),
-        after: in_effect(&after, name),
+        before: in_effect(image, server, name),
+        after: in_effect(&after, server, name),
     };
     let mut plan =
         Plan { changes: defaults.keys().map(change).collect(), notes: checked.notes, ..Plan::default() };
@@ -66,8 +68,33 @@ pub(super) fn decide(
     Ok(Decision { plan, defaults, owned })
 }
 
+/// The value of the synonym that counts, in the unit of `name` if that is exact.
+fn in_effect(image: &Image, server: &Configs, name: &str) -> Option<String> {
+    let layers = ConfigLayers::new(image, server, ANY_BROKER);
+    let synonyms = names_of(name);
+    let all = synonyms.iter().flat_map(|synonym| layers.of(synonym));
+    let layer = all.min_by_key(|it| (it.source as i8, synonyms.iter().position(|own| *own == it.name)))?;
+    let value = layer.value?;
+    let Some(count) = value.trim().parse::<u128>().ok().filter(|_| layer.name != name) else {
+        return Some(value);
+    };
+    Some(match count * unit_ms(&layer.name) {
+        ms if ms.is_multiple_of(unit_ms(name)) => (ms / unit_ms(name)).to_string(),
+        _ => format!("{value} ({})", layer.name),
+    })
+}
+
+fn unit_ms(name: &str) -> u128 {
+    match name.rsplit('.').next() {
+        Some("hours") => 3_600_000,
+        Some("minutes") => 60_000,
+        _ => 1,
+    }
+}
+
 fn record((name, value): (&String, &Option<String>)) -> Record {
-    let (name, value) = (Str::from(name.as_str()), value.as_deref().map(Str::from));
+    let name = Str::from(name.as_str());
+    let value = value.as_deref().map(Str::from);
     ConfigRecord { resource_type: ResourceType::BROKER.0, name, value, ..Default::default() }.into()
 }
 
@@ -121,6 +148,17 @@ mod tests {
 
     fn with(image: &Image, defaults: &Fields) -> Image {
         image.with(&defaults.iter().map(record).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_old_value_is_that_of_the_synonym_that_counts() {
+        for (ms, shown) in [("2592000000", "720"), ("-1", "-1"), ("5", "5 (log.retention.ms)")] {
+            let server = Configs::parse(protocol::config::server(), [("log.retention.ms", ms)]).unwrap();
+            let file = super::super::check::decide(b"log.retention.hours=168", &BTreeMap::new()).unwrap();
+            let change =
+                decide(&Image::default(), &server, BTreeMap::new(), file).unwrap().plan.changes.remove(0);
+            assert_eq!([change.before.unwrap(), change.after.unwrap()], [shown, "168"]);
+        }
     }
 
     #[test]
