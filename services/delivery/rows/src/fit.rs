@@ -11,11 +11,7 @@ use crate::{Column, Row, RowError, Type, Value};
 
 pub(crate) const NO_COLUMN: &str = "there is no column with this name";
 
-/// One value for each column, as `Value::fit` converts it. A field that has no column is an error unless it is null.
-pub fn fit_row<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>>, RowError> {
-    Ok(fit_fields(row, columns)?)
-}
-
+/// One value for each column. A field that has no column is an error unless it is null.
 fn fit_fields<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>>, Fault> {
     let (mut values, mut next) = (vec![Value::Null; columns.len()], 0);
     for (name, value) in row.iter().filter(|(_, value)| !value.is_null()) {

@@ -10,6 +10,7 @@ mod functions;
 mod nested;
 mod operators;
 mod paths;
+mod patterns;
 mod placeholders;
 mod times;
 mod types;
@@ -34,8 +35,17 @@ pub struct Expression {
 
 impl Expression {
     pub fn compile(text: &str) -> Result<Expression, RowError> {
-        let root =
-            compiler::compile(text).map_err(|reason| RowError(format!("invalid jq expression: {reason}")))?;
+        Expression::new(text, false)
+    }
+
+    /// Also permits `now`, which is the time that `run_at` gets. A clock would give a repeated batch other results.
+    pub fn compile_with_time(text: &str) -> Result<Expression, RowError> {
+        Expression::new(text, true)
+    }
+
+    fn new(text: &str, has_time: bool) -> Result<Expression, RowError> {
+        let root = compiler::compile(text, has_time)
+            .map_err(|reason| RowError(format!("invalid jq expression: {reason}")))?;
         Ok(Expression { root, text_bytes: text.len(), keeps_fractions: false, follows_placeholders: false })
     }
 
@@ -52,7 +62,11 @@ impl Expression {
 
     /// None if there is no output. More than one output is an error.
     pub fn run<'a>(&'a self, input: Value<'a>) -> Result<Option<Value<'a>>, RowError> {
-        let mut outputs = self.run_all(input)?;
+        self.run_at(input, 0)
+    }
+
+    pub fn run_at<'a>(&'a self, input: Value<'a>, time_ms: i64) -> Result<Option<Value<'a>>, RowError> {
+        let mut outputs = self.outputs(input, time_ms)?;
         if outputs.len() > 1 {
             return Err(Stop::Limit("it has more than one output; collect them with [...]").into());
         }
@@ -60,10 +74,15 @@ impl Expression {
     }
 
     pub fn run_all<'a>(&'a self, input: Value<'a>) -> Result<Vec<Value<'a>>, RowError> {
+        self.outputs(input, 0)
+    }
+
+    fn outputs<'a>(&'a self, input: Value<'a>, time_ms: i64) -> Result<Vec<Value<'a>>, RowError> {
         let size = Size::of(&input)?;
         let mut outputs = Vec::new();
         let mut machine = Machine::for_input(size, self.keeps_fractions);
         machine.follows_placeholders = self.follows_placeholders;
+        machine.time_ms = time_ms;
         let outcome = machine.run(&self.root, &input, &mut outputs);
         if outputs.len() > OUTPUTS_MAX {
             return Err(RowError(format!(
@@ -105,6 +124,7 @@ fn only_filters(node: &Node) -> bool {
 fn may_branch(node: &Node) -> bool {
     match node {
         Node::Identity | Node::Constant(_) | Node::First(_) | Node::Array(_) | Node::Update(_) => false,
+        Node::Search(search) => search.may_branch(),
         Node::All(nodes) => !nodes.is_empty(),
         Node::Pipe(nodes) | Node::Bind(_, nodes) | Node::Alternative(nodes) => nodes.iter().any(may_branch),
         Node::If(nodes) => nodes.iter().any(may_branch),

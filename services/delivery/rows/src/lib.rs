@@ -14,6 +14,7 @@ mod number;
 mod packed;
 mod parquet_file;
 mod path;
+mod projection;
 #[cfg(test)]
 mod tests;
 mod typed;
@@ -22,7 +23,6 @@ mod value;
 pub use column::{COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case};
 pub use columns::{Columns, Growth, Guess};
 pub use declarations::Declarations;
-pub use fit::fit_row;
 pub use fitting::{Fitting, Overflow, Rules};
 pub use jq::{Expression, OUTPUTS_MAX};
 pub use json_parser::parse_json;
@@ -33,5 +33,6 @@ pub use parquet_file::{
     Compression, ParquetError, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Statistics,
 };
 pub use path::Path;
+pub use projection::Projection;
 pub use typed::{ConnectSchema, ConnectType, Mapping, SchemaDecoder};
 pub use value::{Row, RowError, Value, drop_row, field};

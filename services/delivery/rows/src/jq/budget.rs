@@ -90,6 +90,8 @@ pub(super) struct Machine<'a> {
     pub(super) follows_placeholders: bool,
     pub(super) variables: Vec<(&'a str, Rc<Value<'a>>)>,
     pub(super) keeps_fractions: bool,
+    /// The value of `now`.
+    pub(super) time_ms: i64,
 }
 
 impl<'a> Machine<'a> {
@@ -98,6 +100,7 @@ impl<'a> Machine<'a> {
             budget: (BUDGET_MIN + BUDGET_PER_INPUT * size.cost()).min(BUDGET_MAX),
             variables: Vec::new(),
             follows_placeholders: false,
+            time_ms: 0,
             keeps_fractions,
         }
     }

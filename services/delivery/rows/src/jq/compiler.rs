@@ -6,6 +6,8 @@ use jaq_core::ops::{Cmp, Math};
 use jaq_core::path::{Opt, Part};
 
 use super::functions::{self, Function};
+use super::patterns::{Purpose, Search};
+use super::times;
 use crate::fault::shown;
 use crate::{Value, parse_json};
 
@@ -17,10 +19,12 @@ const RECURSING_MAX: usize = 256;
 const DEPTH_MAX: usize = 128;
 /// What the recursion of `walk` over the levels of a value counts as.
 const WALK_LEVELS: usize = 32;
+const SEARCH_LEVELS: usize = 4;
 const NODES_MAX: usize = 10_000;
+const PATTERNS_MAX: usize = 16;
 
 /// The functions that are written in jq, with their number of arguments. `_0` is the first argument.
-const DEFINITIONS: [(&str, usize, &str); 40] = [
+const DEFINITIONS: &[(&str, usize, &str)] = &[
     ("not", 0, "if . then false else true end"),
     ("select", 1, "if _0 then . else empty end"),
     ("map", 1, "[.[] | _0]"),
@@ -63,6 +67,12 @@ const DEFINITIONS: [(&str, usize, &str); 40] = [
         0,
         r#"if IN(true, "true") then true elif IN(false, "false") then false else error("not a boolean") end"#,
     ),
+    ("splits", 1, "split(_0; null)[]"),
+    ("splits", 2, "split(_0; _1)[]"),
+    ("fromdateiso8601", 0, "fromdate"),
+    ("todateiso8601", 0, "todate"),
+    ("localtime", 0, "gmtime"),
+    ("strflocaltime", 1, "strftime(_0)"),
     ("@text", 0, "tostring"),
     ("@json", 0, "tojson"),
 ];
@@ -83,6 +93,7 @@ pub(super) enum Node {
     First(Box<Node>),
     Array(Box<Node>),
     Walk(Box<Node>),
+    Search(Box<Search>),
     /// The target and the key, or only the target for `[]`. With `?`, a target of the wrong type has no output.
     Select {
         target: Box<Node>,
@@ -133,6 +144,10 @@ pub(super) enum CompileError {
     Pattern,
     #[error("only fields, items and select() can be assigned or deleted")]
     Assignment,
+    #[error("cannot use a regular expression: {0}")]
+    Regex(String),
+    #[error("the time format '{0}' has an unknown conversion")]
+    TimeFormat(String),
 }
 
 type Syntax<'t> = Term<&'t str>;
@@ -144,14 +159,14 @@ struct Scope<'t> {
     outer: Option<&'t Scope<'t>>,
 }
 
-pub(super) fn compile(text: &str) -> Compiled {
+pub(super) fn compile(text: &str, has_time: bool) -> Compiled {
     if text.len() > TEXT_BYTES_MAX {
         return Err(CompileError::TooLong);
     }
     if RECURSING.iter().map(|sign| text.matches(sign).count()).sum::<usize>() > RECURSING_MAX {
         return Err(CompileError::Recursing);
     }
-    Compiler::default().node(&parse(text)?, &Scope { arguments: &[], outer: None })
+    Compiler { has_time, ..Compiler::default() }.node(&parse(text)?, &Scope { arguments: &[], outer: None })
 }
 
 fn parse(text: &str) -> Result<Syntax<'_>, CompileError> {
@@ -168,6 +183,8 @@ fn parse(text: &str) -> Result<Syntax<'_>, CompileError> {
 struct Compiler {
     depth: usize,
     nodes: usize,
+    patterns: usize,
+    has_time: bool,
     variables: Vec<String>,
 }
 
@@ -258,7 +275,8 @@ impl Compiler {
 
     /// Flattens a list, so that its length does not count as nesting.
     fn all(&mut self, term: &Syntax, scope: &Scope) -> Compiled {
-        let (mut nodes, mut pending) = (Vec::new(), vec![term]);
+        let mut nodes = Vec::new();
+        let mut pending = vec![term];
         while let Some(term) = pending.pop() {
             match term {
                 Term::BinOp(left, BinaryOp::Comma, right) => pending.extend([&**right, &**left]),
@@ -269,7 +287,8 @@ impl Compiler {
     }
 
     fn string(&mut self, format: Option<&str>, parts: &[StrPart<&str, Syntax>], scope: &Scope) -> Compiled {
-        let (mut nodes, mut text) = (Vec::new(), String::new());
+        let mut nodes = Vec::new();
+        let mut text = String::new();
         for part in parts {
             match part {
                 StrPart::Str(part) => text.push_str(part),
@@ -360,13 +379,52 @@ impl Compiler {
                 Node::Walk(Box::new(self.deeper(WALK_LEVELS, |compiler| compiler.node(term, scope))?))
             }
             ("del", [term]) => update(self.node(term, scope)?, Node::All(Vec::new()))?,
-            _ => {
-                let unknown = || CompileError::Function(shown(name), arguments.len());
-                let function = functions::find(name, arguments.len()).ok_or_else(unknown)?;
-                let arguments = arguments.iter().map(|term| self.node(term, scope));
-                Node::Apply(Operation::Call(function), arguments.collect::<Result<_, _>>()?)
+            ("test", [pattern, flags @ ..]) => self.search(Purpose::Test, pattern, "", flags, scope)?,
+            ("match", [pattern, flags @ ..]) => self.search(Purpose::Match, pattern, "", flags, scope)?,
+            ("capture", [pattern, flags @ ..]) => self.search(Purpose::Capture, pattern, "", flags, scope)?,
+            ("scan", [pattern, flags @ ..]) => self.search(Purpose::Scan, pattern, "g", flags, scope)?,
+            ("split", [pattern, _]) => self.search(Purpose::Split, pattern, "g", &arguments[1..], scope)?,
+            ("sub" | "gsub", [pattern, new, flags @ ..]) => {
+                let new = self.deeper(SEARCH_LEVELS, |compiler| compiler.node(new, scope))?;
+                let purpose = Purpose::Replace(Node::First(Box::new(new)));
+                self.search(purpose, pattern, if name == "gsub" { "g" } else { "" }, flags, scope)?
             }
+            _ => self.function(name, arguments, scope)?,
         })
+    }
+
+    fn function(&mut self, name: &str, arguments: &[Syntax], scope: &Scope) -> Compiled {
+        let function = functions::find(name, arguments.len()).filter(|_| name != "now" || self.has_time);
+        let function = function.ok_or_else(|| CompileError::Function(shown(name), arguments.len()))?;
+        let nodes = arguments.iter().map(|term| self.node(term, scope)).collect::<Result<Vec<_>, _>>()?;
+        if let ("strftime" | "strptime" | "fromdate", [Node::Constant(format)]) = (name, &nodes[..])
+            && !format.as_str().is_some_and(|it| times::is_format(it, name != "strftime"))
+        {
+            return Err(CompileError::TimeFormat(shown(&format.text())));
+        }
+        Ok(Node::Apply(Operation::Call(function), nodes))
+    }
+
+    fn search(
+        &mut self,
+        purpose: Purpose,
+        pattern: &Syntax,
+        own_flags: &str,
+        flags: &[Syntax],
+        scope: &Scope,
+    ) -> Compiled {
+        self.patterns += 1;
+        if self.patterns > PATTERNS_MAX {
+            return Err(CompileError::Regex(format!("there are more than {PATTERNS_MAX}")));
+        }
+        let mut constant = |term: &Syntax| match self.node(term, scope)? {
+            Node::Constant(Value::String(text)) => Ok(text.into_owned()),
+            Node::Constant(Value::Null) => Ok(String::new()),
+            _ => Err(CompileError::Regex("the pattern and its flags must be constant strings".to_owned())),
+        };
+        let pattern = constant(pattern)?;
+        let flags = flags.iter().map(constant).collect::<Result<String, _>>()? + own_flags;
+        Ok(Node::Search(Box::new(Search::new(purpose, &pattern, &flags)?)))
     }
 }
 

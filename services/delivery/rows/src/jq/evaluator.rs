@@ -64,6 +64,7 @@ impl<'a> Machine<'a> {
                 out.truncate(start + 1);
                 if out.len() > start { caught(outcome).map(drop)? } else { outcome? }
             }
+            Node::Search(search) => self.search(search, input, out)?,
             Node::Array(node) => self.array(node, input, out)?,
             Node::Select { target, key, is_optional } => {
                 self.each(target, input, |machine, target| match key {

@@ -12,7 +12,7 @@ use crate::{Value, parse_json};
 /// Takes the input and the arguments.
 pub(super) type Function = for<'a> fn(&mut Machine<'a>, &Value<'a>, &[&Value<'a>]) -> Outcome<Value<'a>>;
 
-fn string(text: impl Into<String>) -> Value<'static> {
+pub(super) fn string(text: impl Into<String>) -> Value<'static> {
     Value::String(text.into().into())
 }
 
@@ -58,6 +58,10 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
                 .and_then(|bytes| String::from_utf8(bytes).ok());
             text.map_or_else(|| error("a string is not the base64 of UTF-8 text"), |text| Ok(string(text)))
         },
+        ("now", 0) => |machine, _, _| Ok(Value::Decimal { unscaled: machine.time_ms.into(), scale: 3 }),
+        ("gmtime", 0) => |machine, input, _| machine.time_parts(input),
+        ("mktime", 0) => |machine, input, _| machine.whole_seconds(input),
+        ("strptime", 1) => |machine, input, with| machine.parse_time_parts(input, with[0]),
         ("strftime", 1) => |machine, input, with| machine.format_time(input, with[0]),
         ("todate", 0) => |machine, input, _| machine.format_rfc3339(input),
         ("fromdate", 0 | 1) => |machine, input, with| machine.parse_time(input, with.first().copied()),

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use flate2::write::GzEncoder;
 use parquet::basic::{Compression as Codec, Encoding};
 use parquet::column::page::{CompressedPage, Page, PageWriter};
 use parquet::column::writer::{ColumnCloseResult, ColumnWriterImpl};
@@ -233,6 +234,12 @@ impl Chunk {
     fn add(&mut self, content: &mut Vec<u8>, page: impl FnOnce(Bytes) -> Page) -> Written<()> {
         let page = page(Bytes::from(match self.codec {
             Codec::ZSTD(level) => zstd::bulk::compress(content, level.compression_level())?,
+            Codec::GZIP(level) => {
+                let mut encoder =
+                    GzEncoder::new(Vec::new(), flate2::Compression::new(level.compression_level()));
+                std::io::Write::write_all(&mut encoder, content)?;
+                encoder.finish()?
+            }
             Codec::SNAPPY => snap::raw::Encoder::new().compress_vec(content)?,
             Codec::UNCOMPRESSED => content.clone(),
             _ => unreachable!("the writer has no other compression"),

@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parquet::basic::{Compression as Codec, ZstdLevel};
+use parquet::basic::{Compression as Codec, GzipLevel, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{SchemaDescriptor, Type as Node};
@@ -24,6 +24,7 @@ const FILE_PATH_ID: i32 = 2_147_483_546;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     None,
+    Gzip,
     Snappy,
     Zstd,
 }
@@ -203,6 +204,7 @@ impl ParquetWriter {
         let mut properties = WriterProperties::builder()
             .set_compression(match self.compression {
                 Compression::None => Codec::UNCOMPRESSED,
+                Compression::Gzip => Codec::GZIP(GzipLevel::try_new(3)?),
                 Compression::Snappy => Codec::SNAPPY,
                 Compression::Zstd => Codec::ZSTD(ZstdLevel::try_new(1)?),
             })

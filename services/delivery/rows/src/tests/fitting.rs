@@ -6,7 +6,7 @@ use super::parquet_file::is_same;
 use super::{any_value, config, described, row};
 use crate::{
     COLUMNS_MAX, Column, Columns, Compression, Declarations, Growth, ParquetFile, ParquetReader,
-    ParquetWriter, Row, Rules, Value, fit_row,
+    ParquetWriter, Row, Rules, Value,
 };
 
 const TABLE: &str =
@@ -28,7 +28,7 @@ fn fitted(mut columns: Columns, text: &str, rules: Rules) -> String {
         assert_eq!(columns.to_vec(), before);
         return error.0;
     }
-    fit_row(&row, &columns.to_vec()).unwrap();
+    Value::Struct(row.clone()).fit(&crate::Type::Struct(columns.to_vec()), "row").unwrap();
     assert!(!row.iter().any(|(name, _)| rules.is_reserved(name)));
     let mut again = row.clone();
     assert_eq!(columns.fit(&mut again, None, &rules), Ok(false));

@@ -103,6 +103,32 @@ fn times_large_numbers_and_missing_places_have_exact_results() {
 }
 
 #[test]
+fn times_and_patterns_have_the_results_of_jq() {
+    for (text, expected) in [
+        (
+            r#"1704164645 | strftime("%y%m%d %j %-m %b %V %s %Z %%Z")"#,
+            r#""240102 002 1 Jan 01 1704164645 UTC %Z""#,
+        ),
+        ("1704164645 | gmtime | ., (.[3] += 24 | mktime)", "[2024,0,2,3,4,5,2,1],1704251045"),
+        (r#""2024-01-02T03:04:05" + ("Z", "+0900", "-01:00") | strptime("%FT%T%z")[3]"#, "3,3,3"),
+        (r#""02/Jan/2024" | strptime("%d/%b/%Y") | strftime("%F")"#, r#""2024-01-02""#),
+        (r#""9999-12-31T23:59:59Z" | fromdateiso8601 | todateiso8601"#, r#""9999-12-31T23:59:59Z""#),
+        (r#""a.1-é.22" | sub("\\.\\d+"; ""), gsub("(?<n>\\d+)"; "<\(.n)>")"#, r#""a-é.22","a.<1>-é.<22>""#),
+        (
+            r#""éa1b2" | test("A"), test("A"; "i"), match("\\d").offset, capture("(?<n>b)")"#,
+            r#"false,true,2,{"n":"b"}"#,
+        ),
+        (r#""a1b2" | scan("\\d"), scan("(a)(1)"), splits("\\d")"#, r#""1","2",["a","1"],"a","b","""#),
+    ] {
+        assert_eq!(run(&format!("[{text}]"), "null"), Ok(Some(format!("[{expected}]"))), "{text}");
+    }
+    let now = Expression::compile_with_time("now | floor").unwrap();
+    assert_eq!(now.run_at(Value::Null, 7900), Ok(Some(Value::Long(7))));
+    let long = format!("{:?}", "a".repeat(20_000));
+    assert!(run(r#"test("(a?){900}b")"#, &long).unwrap_err().contains("too much time"));
+}
+
+#[test]
 fn typed_values_pass_through_unchanged() {
     let typed = [
         Value::Timestamp { micros: 1_500_000, has_zone: true },
@@ -156,7 +182,12 @@ fn everything_outside_the_subset_is_rejected_when_it_is_compiled() {
         "halt",
         "now",
         "debug",
-        "test(\"a\")",
+        "test(.a)",
+        r#"test("(")"#,
+        r#"test("(?=a)")"#,
+        r#"test("a"; "q")"#,
+        r#"strftime("%J")"#,
+        r#"strptime("%")"#,
         "import \"a\" as a; .",
         "@sh",
         "_0",

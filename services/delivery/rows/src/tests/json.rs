@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::{any_value, config, row, value};
-use crate::{Column, Path, Type, Value, fit_row, parse_json};
+use crate::{Column, Path, Type, Value, parse_json};
 
 #[test]
 fn indented_json_becomes_one_line_with_its_numbers_as_written() {
@@ -133,12 +133,12 @@ fn values_fit_exactly_or_not_at_all() {
 
 #[test]
 fn a_misfit_names_its_field() {
-    let columns = [Column::new("a", Type::list(Type::Struct(vec![Column::new("b", Type::Long)])))];
-    let error = |text| fit_row(&row(text), &columns).unwrap_err().0;
+    let kind = Type::list(Type::Struct(vec![Column::new("b", Type::Long)]));
+    let fitted = |text| value(text).fit(&kind, "a").map(|it| it.to_json());
     let reason = "field a[1].b: the value is a number that a column of type long cannot hold";
-    assert_eq!(error(r#"{"a":[{},{"b":1.9}]}"#), reason);
-    assert_eq!(error(r#"{"z\n":1}"#), "field z\\n: there is no column with this name");
-    assert_eq!(fit_row(&row(r#"{"z":null}"#), &columns), Ok(vec![Value::Null]));
+    assert_eq!(fitted(r#"[{},{"b":1.9}]"#).unwrap_err().0, reason);
+    assert_eq!(fitted(r#"[{"z\n":1}]"#).unwrap_err().0, "field a[0].z\\n: there is no column with this name");
+    assert_eq!(fitted(r#"[{"z":null}]"#).unwrap(), r#"[{"b":null}]"#);
 }
 
 proptest! {

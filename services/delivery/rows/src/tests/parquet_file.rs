@@ -7,7 +7,7 @@ use super::{any_value, config, described, every_type, row};
 use crate::number::compare_texts;
 use crate::{
     Column, Columns, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Type, Value,
-    assign_ids, field, fit_row,
+    assign_ids, field,
 };
 
 fn lines(reader: ParquetReader) -> Vec<String> {
@@ -235,8 +235,9 @@ proptest! {
         let read: Vec<_> = ParquetReader::all(file.bytes).unwrap().map(Result::unwrap).collect();
         prop_assert_eq!(read.len(), rows.len());
         for (written, read) in rows.into_iter().zip(read) {
-            prop_assert!(fit_row(&written, &file.columns).is_ok());
-            let (written, read) = (Value::Struct(written), Value::Struct(read));
+            let written = Value::Struct(written);
+let read = Value::Struct(read);
+            prop_assert!(written.fit(&Type::Struct(file.columns.clone()), "row").is_ok());
             prop_assert!(is_same(&written, &read), "{} became {}", written.to_json(), read.to_json());
         }
     }
