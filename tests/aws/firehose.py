@@ -17,10 +17,11 @@ def processing(*processors):
     return {"ProcessingConfiguration": {"Enabled": True, "Processors": list(processors)}}
 
 
-def conversion(serializer):
+def conversion(serializer, table=None):
+    schema = {"SchemaConfiguration": ROLE | {"DatabaseName": "shop", "TableName": table}} if table else {}
     return {"DataFormatConversionConfiguration": {
         "Enabled": True,
-        "SchemaConfiguration": ROLE | {"DatabaseName": "any", "TableName": "any"},
+        **schema,
         "InputFormatConfiguration": {"Deserializer": {"OpenXJsonSerDe": {}}},
         "OutputFormatConfiguration": {"Serializer": {serializer: {}}},
     }}
@@ -44,6 +45,12 @@ class FirehoseTest(ClusterTest):
     def create(self, request):
         self.firehose.create_delivery_stream(**self.named, **request)
         return wait("an active stream", lambda: (it := self.describe())["DeliveryStreamStatus"] == "ACTIVE" and it)
+
+    def update(self, **changes):
+        description = self.describe()
+        self.firehose.update_destination(
+            **self.named, CurrentDeliveryStreamVersionId=description["VersionId"],
+            DestinationId=description["Destinations"][0]["DestinationId"], ExtendedS3DestinationUpdate=changes)
 
     def put(self, *values):
         response = self.firehose.put_record_batch(**self.named, Records=[{"Data": it} for it in values])

@@ -2,11 +2,13 @@
 
 import base64
 import gzip
+import io
 import json
+import zipfile
 
 from cluster import error_code
 from firehose import BUCKET, PROMPTLY, ROLE, FirehoseTest, conversion, processing, processor
-from processes import Endpoint, new_directory, wait
+from processes import Endpoint, new_directory, new_file, ports, wait
 from streams import INVALID, Stream, aggregate, shard_id
 
 PARTITIONED = {"DynamicPartitioningConfiguration": {"Enabled": True}}
@@ -30,7 +32,9 @@ class Firehose(FirehoseTest):
     @classmethod
     def setUpClass(cls):
         directory = new_directory("credentials")
-        cls.settings = {"weir.delivery.credentials.dir": directory, "weir.aws.roles": "writer=granted"}
+        cls.registry = f"127.0.0.1:{next(ports)}"
+        cls.settings = {"weir.delivery.credentials.dir": directory, "weir.aws.roles": "writer=granted",
+                        "weir.registry.address": cls.registry}
         super().setUpClass()
         (directory / "granted.properties").write_text(
             f"users=*\ndestinations=loopback,file://{cls.cluster.lake}/\n"
@@ -52,8 +56,7 @@ class Firehose(FirehoseTest):
         self.assertEqual(firehose.list_tags_for_delivery_stream(**named)["Tags"], tags)
         firehose.untag_delivery_stream(**named, TagKeys=["a"])
         self.assertEqual(firehose.list_tags_for_delivery_stream(**named)["Tags"], tags[1:])
-        for operation in firehose.start_delivery_stream_encryption, firehose.stop_delivery_stream_encryption:
-            self.assert_error(INVALID, operation, naming="encrypt", **named)
+        self.assert_error(INVALID, firehose.start_delivery_stream_encryption, naming="encrypt", **named)
         self.assertIn(self.name, self.cluster.weir("delivery", "list").stdout)
         self.cluster.wait_for_setting("retention.ms", 86400000, f"firehose.{self.name}")
         firehose.delete_delivery_stream(**named)
@@ -120,12 +123,66 @@ class Firehose(FirehoseTest):
                                MetadataExtractionQuery='{id: .user.id, year: .time | strftime("%Y")}')
         self.create(self.s3("!{partitionKeyFromQuery:year}/id=!{partitionKeyFromQuery:id}/", **PARTITIONED,
                             **processing(extraction, processor("AppendDelimiterToRecord"))))
-        users = {"7": {"id": 7}, "a": {"id": "a"}, "__HIVE_DEFAULT_PARTITION__": {}}
+        users = {"7": {"id": 7}, "a": {"id": "a"}, "ü b/c:d": {"id": "ü b/c:d"}}
         values = {key: json.dumps({"user": user, "time": 1704110400}) for key, user in users.items()}
         self.put(*values.values(), b"not JSON")
         for key, value in values.items():
             self.assertEqual(self.wait_for_lines(1, f"data/2024/id={key}"), [value])
-        self.assert_error_output("errors", b"not JSON")
+        self.assert_error_output("errors/metadata-extraction-failed", b"not JSON")
+
+    def partitioned(self, *processors):
+        extraction = processor("MetadataExtraction", MetadataExtractionQuery="{id}")
+        return self.s3("!{partitionKeyFromQuery:id}/", **PARTITIONED, **processing(extraction, *processors))
+
+    def test_each_document_of_each_record_in_an_aggregate_has_its_own_key(self):
+        stream = Stream.create(self.kinesis)
+        self.create(kinesis_source(stream) | self.partitioned(processor("RecordDeAggregation", SubRecordType="JSON")))
+        stream.put(aggregate(b"k", [b'{"id":1}{"id":2}', b'{}\n{"id":1}\n']))
+        self.assertEqual([self.wait_for_lines(1, f"data/{it}") for it in "12"], [['{"id":1}' * 2], ['{"id":2}']])
+        self.assert_error_output("errors/metadata-extraction-failed", b"{}")
+
+    def test_a_stream_with_the_former_rules_keeps_its_paths_after_an_update(self):
+        self.create(self.partitioned())
+        self.cluster.weir("delivery", "alter", self.name, "--set", "prefix.rules=hive")
+        self.update(FileExtension=".json")
+        self.put(b"{}", b'{"id":"a/b"}')
+        for key in "__HIVE_DEFAULT_PARTITION__", "a%2Fb":
+            self.wait_for_lines(1, f"data/{key}")
+
+    def test_a_backup_has_the_records_that_a_function_drops(self):
+        function = self.enterContext(Endpoint(lambda event: {"records": [
+            {"recordId": it["recordId"], "result": "Ok" if it["data"] == "YQo=" else "Dropped", "data": "QQo="}
+            for it in event["records"]]}))
+        backup = BUCKET | {"Prefix": f"{self.name}/all/", "CompressionFormat": "ZIP"}
+        self.create(self.s3(S3BackupMode="Enabled", S3BackupConfiguration=backup,
+                            **processing(processor("Lambda", LambdaArn=self.cluster.name_function(function)))))
+        self.put(b"a\n", b"b\n")
+        self.assertEqual(self.wait_for_lines(1), ["A"])
+        lines = self.wait_for_lines(2, "all", lambda it: zipfile.ZipFile(io.BytesIO(it)).read("records"))
+        self.assertEqual(lines, ["a", "b"])
+
+    def test_a_glue_table_needs_a_subject_and_has_its_columns(self):
+        request = self.s3(**conversion("ParquetSerDe", "sales"))
+        self.assert_error(INVALID, self.create, naming="shop/sales=SUBJECT", request=request)
+        self.cluster.weir("config", "set", "broker", "default", "weir.aws.destinations=shop/sales=sales")
+        self.assert_error(INVALID, self.create, naming="schema.subject", request=request)
+        schema = new_file('{"type": "record", "name": "Sale", "fields": [{"name": "price", "type": "double"}]}')
+        self.cluster.weir("schema", "register", "sales", schema, "--format=avro", f"--registry=http://{self.registry}")
+        self.create(request)
+        self.put(b'{"other": 1}', b'{"PRICE": "free"}')
+        (path,) = wait("the object", self.objects)
+        self.assertEqual([it in path.read_bytes() for it in (b"price", b"other")], [True, False])
+        self.assert_error_output("errors/format-conversion-failed", b'{"PRICE": "free"}')
+
+    def test_a_failing_request_is_retried_and_then_goes_to_the_bucket(self):
+        endpoint = self.enterContext(Endpoint(lambda it: {} if {"data": "YmFk"} in it["records"] else acknowledge(it)))
+        self.create(http_destination(endpoint, RetryOptions={"DurationInSeconds": 1},
+                                     S3Configuration=BUCKET | {"Prefix": f"{self.name}/"}))
+        self.put(b"bad")
+        self.assert_error_output("http-endpoint-failed", b"bad")
+        self.assertGreater(len(endpoint.bodies), 1)
+        self.put(b"a")
+        wait("the next record", lambda: endpoint.bodies[-1]["records"] == [{"data": "YQ=="}])
 
     def test_a_function_transforms_partitions_drops_and_rejects_records(self):
         def transform(record):
@@ -194,9 +251,8 @@ class Firehose(FirehoseTest):
 
     def test_an_option_without_an_equivalent_is_named_and_nothing_is_created(self):
         for word, request in {
-            "CloudWatchLoggingOptions": self.s3(CloudWatchLoggingOptions={"Enabled": True}),
-            "S3Backup": self.s3(S3BackupMode="Enabled", S3BackupConfiguration=BUCKET),
-            "CompressionFormat": self.s3(CompressionFormat="ZIP"),
+            "S3Backup": self.s3(S3BackupMode="Enabled"),
+            "CompressionFormat": self.s3(CompressionFormat="LZ4"),
             "Orc": self.s3(**conversion("OrcSerDe")),
             "Decompression": self.s3(**processing(processor("Decompression"))),
             "weir.aws.functions": self.s3(**processing(processor("Lambda", LambdaArn="unknown"))),
@@ -210,18 +266,27 @@ class Firehose(FirehoseTest):
                 self.assert_error(INVALID, self.create, naming=word, request=request)
                 self.assert_error("ResourceNotFoundException", self.describe)
         wait("no topic", lambda: not self.cluster.partitions(f"firehose.{self.name}"))
-        self.create(self.s3(CloudWatchLoggingOptions={"Enabled": False}, S3BackupMode="Disabled"))
+        self.create(self.s3(CloudWatchLoggingOptions={"Enabled": True}, S3BackupMode="Disabled"))
+        self.assertIn("CloudWatchLoggingOptions has no", self.cluster.weir("delivery", "describe", self.name).output)
 
 
 class LittleMemory(FirehoseTest):
     # Enough for one task.
-    settings = {"weir.delivery.memory.bytes": 3 << 20}
+    settings = {"weir.delivery.memory.bytes": 3 << 20, "weir.aws.volumes.encrypted": "true"}
 
     def test_a_stream_that_cannot_run_is_refused_and_an_existing_topic_is_used(self):
         self.cluster.weir("topic", "create", f"firehose.{self.name}")
         self.firehose.create_delivery_stream(DeliveryStreamName="other", **self.s3())
-        self.assert_error("LimitExceededException", self.create, request=self.s3())
+        self.assert_error("LimitExceededException", self.create, naming="SizeInMBs", request=self.s3())
         self.firehose.delete_delivery_stream(DeliveryStreamName="other")
         self.assertNotIn("FailureDescription", self.create(self.s3()))
+        self.addCleanup(self.firehose.delete_delivery_stream, **self.named)
         self.cluster.weir("delivery", "pause", self.name)
         self.assertIn("paused", self.describe()["FailureDescription"]["Details"])
+
+    def test_encryption_is_confirmed_if_the_operator_states_it(self):
+        created = self.create(self.s3() | {"DeliveryStreamEncryptionConfigurationInput": {"KeyType": "AWS_OWNED_CMK"}})
+        self.addCleanup(self.firehose.delete_delivery_stream, **self.named)
+        self.assert_has(created["DeliveryStreamEncryptionConfiguration"], Status="ENABLED", KeyType="AWS_OWNED_CMK")
+        self.firehose.stop_delivery_stream_encryption(**self.named)
+        self.assertEqual(self.describe()["DeliveryStreamEncryptionConfiguration"], {"Status": "DISABLED"})

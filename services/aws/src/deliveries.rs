@@ -19,6 +19,7 @@ use crate::input::Input;
 use crate::request::{Api, Request, resource_in};
 use crate::store::{Document, set};
 
+pub(crate) const NOTES: &str = "notes";
 const ARGUMENTS: &str = "arguments";
 /// The names of the settings that came from the arguments. An update keeps the others.
 const TRANSLATED: &str = "translated";
@@ -37,6 +38,24 @@ impl Settings {
         self.0.extend(
             Some(value.to_string()).filter(|it| !it.is_empty()).map(|value| (name.to_owned(), value)),
         );
+    }
+
+    /// Adds a sentence about an option that is accepted, but works differently than on AWS.
+    pub(crate) fn note(&mut self, text: impl Into<String>) {
+        let sentence = text.into() + ".";
+        if !self.get(NOTES).contains(&sentence) {
+            let all = format!("{} {sentence}", self.get(NOTES));
+            self.set(NOTES, all.trim_start());
+        }
+    }
+
+    /// Release 0.2 rejects the setting, so only the log has the notes before `weir.version` 3.
+    fn report_notes(&mut self, request: &Request, delivery: &str) {
+        let Some(notes) = self.0.get(NOTES) else { return };
+        tracing::info!(delivery, ?notes, "some options work differently than on AWS");
+        if !request.image().features.has_weir_formats_3() {
+            self.0.remove(NOTES);
+        }
     }
 
     /// Deletes a stored secret, unless it has a new value.
@@ -114,23 +133,16 @@ impl Managed {
         arguments: &Value,
         mut fields: Fields,
     ) -> Result<()> {
+        settings.report_notes(request, name);
         fields.extend(fields_of(&settings, arguments)?.into_iter().chain([set(TOPIC, settings.get(TOPIC))]));
         settings.hide_function_keys(None);
         // These defaults are closer to AWS. Before that version they apply anyway, and release 0.2 rejects the setting.
         if request.image().features.has_weir_formats_3() {
             settings.set(DEFAULTS, OLD_DEFAULTS);
         }
-        let (client, change) = (
-            request.client()?,
-            Change::Create(
-                settings
-                    .0
-                    .into_iter()
-                    .filter(|(_, value)| !value.is_empty())
-                    .map(|(name, value)| (name, Some(value)))
-                    .collect(),
-            ),
-        );
+        let client = request.client()?;
+        let values = settings.0.into_iter().filter(|(_, value)| !value.is_empty());
+        let change = Change::Create(values.map(|(name, value)| (name, Some(value))).collect());
         let stored = Box::pin(operations::change(&client, name, &change, false)).await?;
         let decide = &mut |image: &Image| Ok(document_of(image, api, name).replace(fields.clone()));
         let mut result = request.user.update(json!({"delivery": name}), decide).await;
@@ -152,7 +164,8 @@ impl Managed {
     }
 
     pub(crate) async fn set_enabled(&self, request: &Request, is_enabled: bool) -> Result<()> {
-        let (client, change) = (request.client()?, if is_enabled { Change::Resume } else { Change::Pause });
+        let client = request.client()?;
+        let change = if is_enabled { Change::Resume } else { Change::Pause };
         let stored = Box::pin(operations::change(&client, &self.delivery.name, &change, false)).await?;
         settled(&client, &self.delivery.name, &stored).await;
         request.user.store.catch_up().await
@@ -162,12 +175,15 @@ impl Managed {
     pub(crate) async fn update(
         &self,
         request: &Request,
-        settings: Settings,
+        mut settings: Settings,
         arguments: &Value,
     ) -> Result<()> {
-        let (client, name, fields) =
-            (request.client()?, self.delivery.name.as_str(), fields_of(&settings, arguments)?);
-        let (changes, version) = (self.decide_changes(request, settings), self.delivery.version());
+        let client = request.client()?;
+        let name = self.delivery.name.as_str();
+        settings.report_notes(request, name);
+        let fields = fields_of(&settings, arguments)?;
+        let changes = self.decide_changes(request, settings);
+        let version = self.delivery.version();
         let store = async {
             if changes.keys().any(|name| name != PAUSED)
                 && let Some(why) =
@@ -191,6 +207,18 @@ impl Managed {
         settled(&client, name, &Stored { before, is_changed: !changes.is_empty(), ..Stored::default() })
             .await;
         Ok(())
+    }
+
+    /// For a change that does not concern the delivery. Fails if the arguments have changed since they were read.
+    pub(crate) async fn store_arguments(&self, request: &Request, arguments: &Value) -> Result<()> {
+        let name = self.delivery.name.as_str();
+        let decide = &mut |image: &Image| match Document::other(image, &self.document.name) {
+            document if document.text(ARGUMENTS) == self.document.text(ARGUMENTS) => {
+                Ok(document.change([set(ARGUMENTS, text_of(arguments)?)].into()))
+            }
+            _ => Kind::InUse.fail(format!("{name} has just changed; try again")),
+        };
+        request.user.update(json!({"delivery": name}), decide).await
     }
 
     /// The owner need not repeat the secrets of a destination whose URLs stay the same.
@@ -232,7 +260,7 @@ impl Managed {
         Box::pin(operations::delete(&request.client()?, &self.delivery.name)).await?;
         if !self.delivery.value("transform").is_empty() {
             // The user may lack the permission.
-            let _ = request.delete_topic(&operations::transformed_topic(&self.delivery.name)).await;
+            let _ = request.delete_own_topic(&operations::transformed_topic(&self.delivery.name)).await;
         }
         let decide =
             &mut |image: &Image| Ok(Document::other(image, &self.document.name).replace(Fields::new()));
@@ -241,7 +269,7 @@ impl Managed {
 }
 
 /// Waits until a change applies. None if that takes long; the description of the API then shows it.
-async fn settled(client: &admin::Client, name: &str, stored: &Stored) -> Option<Description> {
+pub(crate) async fn settled(client: &admin::Client, name: &str, stored: &Stored) -> Option<Description> {
     Box::pin(operations::wait_until_started(client, WaitLimit { timeout: Some(START_WAIT) }, name, stored))
         .await
         .ok()
@@ -250,16 +278,14 @@ async fn settled(client: &admin::Client, name: &str, stored: &Stored) -> Option<
 fn fields_of(settings: &Settings, arguments: &Value) -> Result<Fields> {
     let is_translated =
         |name: &&str| !name.starts_with(SECRET_PREFIX) && ![TOPIC, operations::FROM, PAUSED].contains(name);
-    match arguments.to_string() {
-        text if text.len() > ARGUMENTS_BYTES_MAX => {
-            Kind::Limit.fail(format!("The arguments exceed {ARGUMENTS_BYTES_MAX} bytes"))
-        }
-        text => Ok([
-            set(ARGUMENTS, text),
-            set(TRANSLATED, settings.0.keys().map(String::as_str).filter(is_translated).collect::<Value>()),
-        ]
-        .into()),
-    }
+    let translated: Value = settings.0.keys().map(String::as_str).filter(is_translated).collect();
+    Ok([set(ARGUMENTS, text_of(arguments)?), set(TRANSLATED, translated)].into())
+}
+
+fn text_of(arguments: &Value) -> Result<String> {
+    Some(arguments.to_string())
+        .filter(|text| text.len() <= ARGUMENTS_BYTES_MAX)
+        .ok_or_else(|| Kind::Limit.error(format!("The arguments exceed {ARGUMENTS_BYTES_MAX} bytes")))
 }
 
 /// Reads a name, an ARN or a partial ARN. The result may end with `:VERSION`.

@@ -1,8 +1,13 @@
 //! The operations of Amazon Data Firehose. A stream is the delivery of the same name.
 
+mod arguments;
+mod conversion;
 mod description;
 mod destinations;
+mod member;
 mod objects;
+mod processors;
+mod translation;
 
 use admin::deliveries::Description;
 use admin::deliveries::operations::FROM;
@@ -12,7 +17,8 @@ use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
 use self::description::Definition;
-use crate::deliveries::{Managed, Settings, states};
+use self::translation::translate;
+use crate::deliveries::{Managed, NOTES, states};
 use crate::error::{Kind, Result, unknown_operation};
 use crate::input::{Input, seconds};
 use crate::kinesis;
@@ -21,7 +27,8 @@ use crate::streams::NewRecord;
 use crate::tags::{self, TagChange};
 
 const DIRECT: &str = "DirectPut";
-const TYPES: [&str; 3] = [DIRECT, "KinesisStreamAsSource", "MSKAsSource"];
+const MSK: &str = "MSKAsSource";
+const TYPES: [&str; 3] = [DIRECT, "KinesisStreamAsSource", MSK];
 const DESTINATION_ID: &str = "destinationId-000000000001";
 const RECORD_BYTES_MAX: usize = 1_024_000;
 const BATCH_BYTES_MAX: usize = 4 << 20;
@@ -31,7 +38,7 @@ fn name_in(request: &Request) -> Result<&str> {
 }
 
 fn direct_topic(name: &str) -> String {
-    format!("firehose.{name}")
+    format!("{}{name}", metadata::ownership::BUFFER_PREFIX)
 }
 
 fn arn_of(request: &Request, name: &str) -> String {
@@ -56,8 +63,7 @@ pub(crate) async fn serve(request: &Request) -> Result<Value> {
         }
         "UntagDeliveryStream" => TagChange::removing(request.get("TagKeys"))?,
         "StartDeliveryStreamEncryption" | "StopDeliveryStreamEncryption" => {
-            return Kind::Invalid
-                .fail("Weir does not encrypt records with KMS; encrypt the volumes and the bucket");
+            return Box::pin(change_encryption(request, &find(Operation::AlterConfigs)?)).await;
         }
         other => return Err(unknown_operation(other)),
     };
@@ -67,37 +73,71 @@ pub(crate) async fn serve(request: &Request) -> Result<Value> {
     tags.store(request, &name, find).await.map(|()| json!({}))
 }
 
-/// Returns the topic, the start position, and the member with the source.
-fn read_source(request: &Request, kind: &str) -> Result<(String, String, &'static str)> {
-    Ok(match kind {
-        DIRECT => (direct_topic(name_in(request)?), "latest".to_owned(), "DirectPutSourceConfiguration"),
-        "MSKAsSource" => {
-            let source = request.get("MSKSourceConfiguration");
-            let time = source.get("ReadFromTimestamp").given().map(Input::time_ms).transpose()?;
-            let from = time.map_or_else(|| "latest".to_owned(), |ms| format!("@{ms}"));
-            (source.get("TopicName").identifier(255)?.to_owned(), from, "MSKSourceConfiguration")
-        }
-        _ => {
-            let (name, _) =
-                kinesis::read_arn(request.get("KinesisStreamSourceConfiguration").get("KinesisStreamARN"))?;
-            (name.to_owned(), "latest".to_owned(), "KinesisStreamSourceConfiguration")
-        }
-    })
+/// Weir encrypts nothing itself, so it must not confirm the option unless the operator does.
+fn take_encryption(request: &Request, definition: &mut Definition) -> Result<()> {
+    if !request.user.store.server.bool("weir.aws.volumes.encrypted") {
+        return Kind::Invalid.fail(
+            "Weir has no equivalent of DeliveryStreamEncryption; an operator must encrypt the volumes and the bucket, and \
+             set weir.aws.volumes.encrypted=true",
+);
+    }
+    let encryption = &mut definition.encryption;
+    encryption.edit().key_type.set("AWS_OWNED_CMK");
+    encryption.update(request.get(encryption.name))
+}
+
+async fn change_encryption(request: &Request, stream: &Managed) -> Result<Value> {
+    let mut definition = Definition::of(stream);
+    definition.encryption.clear();
+    if request.user.operation == "StartDeliveryStreamEncryption" {
+        take_encryption(request, &mut definition)?;
+    }
+    stream.store_arguments(request, &definition.without_secrets()).await.map(|()| json!({}))
+}
+
+/// Returns the topic and the start position.
+fn read_source(name: &str, definition: &Definition) -> Result<(String, String)> {
+    let source = &definition.source;
+    let topic = match definition.kind.as_str() {
+        DIRECT => direct_topic(name),
+        MSK => source.topic.identifier(255)?.to_owned(),
+        _ => source.stream_arn.check(|arn| kinesis::read_arn(arn).map(|(name, _)| name.to_owned()))?,
+    };
+    let start_ms = source.start.check(|it| it.given().map(Input::time_ms).transpose())?;
+    Ok((topic, start_ms.map_or_else(|| "latest".to_owned(), |ms| format!("@{ms}"))))
+}
+
+fn read_definition(request: &Request, kind: &str) -> Result<Definition> {
+    let mut definition = Definition::new(kind, request.now_ms());
+    definition.source.update(request.get(definition.source.name))?;
+    if request.get(definition.encryption.name).is_on() {
+        take_encryption(request, &mut definition)?;
+    }
+    let others = [
+        "DeliveryStreamName",
+        "DeliveryStreamType",
+        "Tags",
+        definition.source.name,
+        definition.encryption.name,
+    ];
+    definition.take_destination(request, &others)?;
+    Ok(definition)
 }
 
 async fn create(request: &Request) -> Result<Value> {
-    let (name, kind) = (name_in(request)?, request.get("DeliveryStreamType").supported(&TYPES)?);
+    let name = name_in(request)?;
+    let kind = request.get("DeliveryStreamType").supported(&TYPES)?;
     metadata::deliveries::check_name(name)
         .map_err(|_| Kind::Invalid.error("In Weir, DeliveryStreamName must not contain a dot"))?;
     request.user.check(Operation::AlterConfigs, Resource::group(&group_of(name)))?;
     if Delivery::named(&request.image(), name).is_some() {
         return Kind::InUse.fail(format!("The delivery {name} already exists"));
     }
-    let ((topic, from, source), tags) =
-        (read_source(request, kind)?, TagChange::adding(request.get("Tags"))?);
-    let mut definition = Definition::new(kind, request.get(source), request.now_ms())?;
-    definition.take_destination(request, &format!("DeliveryStreamName DeliveryStreamType Tags {source}"))?;
-    let mut settings = translate(request, &definition)?;
+    let tags = TagChange::adding(request.get("Tags"))?;
+    let definition = read_definition(request, kind)?;
+    let (topic, from) = read_source(name, &definition)?;
+    let mut settings = translate(request, &definition, None)?;
+    let notes = settings.get(NOTES).to_owned();
     settings.set(TOPIC, &topic);
     // A mirror, or a stream that was not deleted through this API, may have left the topic.
     let creates_topic = kind == DIRECT && request.image().topics.by_name(&topic).is_none();
@@ -114,32 +154,19 @@ async fn create(request: &Request) -> Result<Value> {
     )
     .await;
     if created.is_err() && creates_topic && Delivery::named(&request.image(), name).is_none() {
-        let _ = request.delete_topic(&topic).await;
+        let _ = request.delete_own_topic(&topic).await;
     }
-    created.map(|()| json!({"DeliveryStreamARN": arn_of(request, name)}))
-}
-
-fn translate(request: &Request, definition: &Definition) -> Result<Settings> {
-    let (product, name) =
-        (definition.product.as_str(), format!("{}DestinationConfiguration", definition.product));
-    let mut settings =
-        destinations::translate(request, product, Input { name: &name, json: &definition.destination })?;
-    let stream_arn = definition.source["KinesisStreamARN"].as_str().unwrap_or_default();
-    if !stream_arn.is_empty() && !["Redshift", "Iceberg"].contains(&product) {
-        settings.set("kpl.unpack", "true");
+    match created {
+        Ok(()) => Ok(
+            json!({"DeliveryStreamARN": arn_of(request, name), "Notes": (!notes.is_empty()).then_some(notes)}),
+        ),
+        Err(error) => error.kind.fail(error.message.replace("tasks or batch.bytes", "SizeInMBs")),
     }
-    if !settings.get("transform").is_empty() {
-        settings.set("transform.stream.arn", stream_arn);
-        settings.set("transform.delivery.arn", &arn_of(request, name_in(request)?));
-        settings.set("transform.event", if definition.kind == "MSKAsSource" { "msk" } else { "" });
-    }
-    Ok(settings)
 }
 
 fn describe(request: &Request, stream: &Managed, states: &[Description]) -> Value {
-    let (definition, name) = (Definition::of(stream), stream.delivery.name.as_str());
-    let mut destination = definition.describe_destination();
-    destination["DestinationId"] = DESTINATION_ID.into();
+    let definition = Definition::of(stream);
+    let name = stream.delivery.name.as_str();
     let error = states.iter().find(|it| it.name == name).and_then(|it| it.error.as_deref());
     let problem = error.or(stream.delivery.is_paused().then_some("It is paused; see `weir delivery resume`"));
     let is_listed = request.get("ExclusiveStartDestinationId").json != DESTINATION_ID;
@@ -149,21 +176,19 @@ fn describe(request: &Request, stream: &Managed, states: &[Description]) -> Valu
         "DeliveryStreamStatus": if stream.delivery.value(PENDING) == RESET { "CREATING" } else { "ACTIVE" },
         "FailureDescription": problem.map(|why| json!({"Type": "UNKNOWN_ERROR", "Details": why})),
         "DeliveryStreamType": definition.kind,
-        "DeliveryStreamEncryptionConfiguration": {"Status": "DISABLED"},
+        "DeliveryStreamEncryptionConfiguration": definition.describe_encryption(),
         "VersionId": definition.version.to_string(),
         "CreateTimestamp": seconds(definition.created_ms),
         "LastUpdateTimestamp": definition.updated_ms.map(seconds),
         "Source": definition.describe_source(),
-        "Destinations": is_listed.then_some(destination).as_slice(),
+        "Destinations": is_listed.then(|| definition.describe_destination()).as_slice(),
         "HasMoreDestinations": false,
     }})
 }
 
 fn list(request: &Request) -> Result<Value> {
-    let (after, kind) = (
-        request.get("ExclusiveStartDeliveryStreamName").optional_text(1..=64)?,
-        request.get("DeliveryStreamType").optional_text(1..=64)?,
-    );
+    let after = request.get("ExclusiveStartDeliveryStreamName").optional_text(1..=64)?;
+    let kind = request.get("DeliveryStreamType").optional_text(1..=64)?;
     let all = Managed::all(request, Api::Firehose);
     let of_kind = all.iter().filter(|it| kind.is_empty() || Definition::of(it).kind == kind);
     let mut later = of_kind.map(|it| it.delivery.name.as_str()).filter(|name| *name > after);
@@ -173,19 +198,23 @@ fn list(request: &Request) -> Result<Value> {
 }
 
 async fn update(request: &Request, stream: &Managed) -> Result<Value> {
-    let (mut definition, outdated) =
-        (Definition::of(stream), Kind::Named(400, "ConcurrentModificationException"));
+    let mut definition = Definition::of(stream);
+    let product = definition.destination.name.clone();
+    let outdated = Kind::Named(400, "ConcurrentModificationException");
     if request.get("CurrentDeliveryStreamVersionId").text(1..=50)? != definition.version.to_string() {
         return outdated.fail(format!("The current VersionId is {}", definition.version));
     }
     if request.get("DestinationId").text(1..=100)? != DESTINATION_ID {
         return Kind::Invalid.fail(format!("DestinationId must be {DESTINATION_ID}"));
     }
-    definition
-        .take_destination(request, "DeliveryStreamName CurrentDeliveryStreamVersionId DestinationId")?;
-    (definition.version, definition.updated_ms) = (definition.version + 1, Some(request.now_ms()));
-    let mut settings = translate(request, &definition)?;
-    if definition.product != Definition::of(stream).product {
+    definition.take_destination(
+        request,
+        &["DeliveryStreamName", "CurrentDeliveryStreamVersionId", "DestinationId"],
+    )?;
+    definition.version += 1;
+    definition.updated_ms = Some(request.now_ms());
+    let mut settings = translate(request, &definition, Some(stream))?;
+    if definition.destination.name != product {
         ["secret.access.key", "secret.token", "secret.password"].iter().for_each(|name| settings.clear(name));
     }
     match stream.update(request, settings, &definition.without_secrets()).await {
@@ -197,14 +226,15 @@ async fn update(request: &Request, stream: &Managed) -> Result<Value> {
 async fn delete(request: &Request, stream: &Managed) -> Result<Value> {
     let topic = direct_topic(&stream.delivery.name);
     if Definition::of(stream).kind == DIRECT && request.image().topics.by_name(&topic).is_some() {
-        request.delete_topic(&topic).await?;
+        request.delete_own_topic(&topic).await?;
     }
     stream.delete(request).await.map(|()| json!({}))
 }
 
 /// The records of a request stay in order, because they go to one partition.
 pub(crate) async fn put(mut request: Request) -> Result<Value> {
-    let (name, hash) = (name_in(&request)?, request.streams.host.entropy().u128());
+    let name = name_in(&request)?;
+    let hash = request.streams.host.entropy().u128();
     let entries = match request.user.operation.as_str() {
         "PutRecord" => vec![request.get("Record")],
         "PutRecordBatch" => request.get("Records").items(1..=500)?,
@@ -218,7 +248,8 @@ pub(crate) async fn put(mut request: Request) -> Result<Value> {
             data,
         })
     };
-    let (records, topic) = (entries.iter().map(read).collect::<Result<Vec<_>>>()?, direct_topic(name));
+    let records = entries.iter().map(read).collect::<Result<Vec<_>>>()?;
+    let topic = direct_topic(name);
     if records.iter().map(|record| record.data.len()).sum::<usize>() > BATCH_BYTES_MAX {
         return Kind::Invalid.fail("The records exceed the limit of 4 MiB for a request");
     }

@@ -12,7 +12,9 @@ use wire::client::{EARLIEST, LATEST};
 
 pub(crate) use self::policy::Policy;
 use crate::changes::{Changes, MODE, Mode};
+use crate::destinations::error_output::{BACKUP, RETRY_TIME};
 use crate::options::{Flag, Number, Options, SettingError, Table, Text, has_effect_on_output, settings};
+use crate::unpacking::{self, Unpacking};
 use crate::{decoding, destinations, function};
 
 settings! { SETTINGS;
@@ -30,18 +32,21 @@ settings! { SETTINGS;
     TASKS: Number = Number(1..=TASKS_MAX as u64), "tasks" = "1", Output, "How many tasks share the partitions.";
     DEAD_LETTER_TOPIC: Text = Text, "dead.letter.topic", Operation,
         "The topic for rejected records, by default `NAME.dead-letters`. It is created if it is missing.";
-    KPL_UNPACK: Flag = Flag, "kpl.unpack", Output,
-        "Replaces each [KPL aggregate](../guides/kinesis.md#streams-and-topics) with its records. Not for tables, \
-         upserts, `on.reject=stop`, or a `jq` with several outputs.";
+    NOTES: Text = Text, "notes", Operation,
+        "Any text for readers of the definition. The AWS listener lists the options that have no effect here.";
     PAUSED: Flag = Flag, "paused", Operation, "Set by `weir delivery pause`.";
     CREDENTIALS: Text = Text, "credentials", Operation, "The name of credentials that the operator has granted.";
 }
 
-pub(crate) const TABLES: &[Table] =
-    &[SETTINGS, policy::SETTINGS, destinations::ROUTE_SETTINGS, destinations::error_output::SETTINGS];
+pub(crate) const TABLES: &[Table] = &[
+    SETTINGS,
+    unpacking::SETTINGS,
+    policy::SETTINGS,
+    destinations::ROUTE_SETTINGS,
+    destinations::error_output::SETTINGS,
+];
 
-const NOT_FOR_FUNCTIONS: [&str; 6] =
-    ["interval", "jq", "kpl.unpack", "schemas", "schema.registry.url", "transform"];
+const NOT_FOR_FUNCTIONS: [&str; 6] = ["interval", "jq", "kpl.unpack", "schemas", "split", "transform"];
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone)]
@@ -60,7 +65,7 @@ pub struct Definition {
     pub tasks: u32,
     pub decoding: decoding::Settings,
     pub(crate) policy: Policy,
-    pub(crate) unpacks_aggregates: bool,
+    pub(crate) unpacking: Unpacking,
     pub dead_letter_topic: String,
     pub is_paused: bool,
     /// The settings of the destination.
@@ -78,8 +83,9 @@ impl Definition {
         let to = options.get(&TO)?;
         let is_function = function::is_url(&to);
         if is_function {
-            check_function(&selection, &options)?;
+            check_function(&options)?;
         }
+        options.find(&NOTES)?;
         let from = options.get(&FROM)?;
         let mut output_settings = settings.clone();
         output_settings.retain(|name, _| has_effect_on_output(name));
@@ -99,29 +105,39 @@ impl Definition {
                 decoding::Settings::new(&mut options)?
             },
             policy: if is_function { Policy::default() } else { Policy::new(&mut options)? },
-            unpacks_aggregates: options.get(&KPL_UNPACK)?,
+            unpacking: Unpacking::new(&mut options)?,
             dead_letter_topic,
             is_paused: options.get(&PAUSED)?,
             options,
             output_settings,
         };
-        if definition.unpacks_aggregates {
-            definition.check_aggregates()?;
+        if definition.unpacking.is_on() {
+            definition.check_plain_appends(definition.unpacking.setting())?;
+        }
+        if definition.options.contains(RETRY_TIME.name) {
+            definition.check_plain_appends(RETRY_TIME.name)?;
+        }
+        if definition.options.contains(BACKUP.name) {
+            definition.check_no_stops(BACKUP.name)?;
         }
         Ok(definition)
     }
 
-    /// Tables and stopped partitions remember their progress by offset, which the records of an aggregate share.
-    fn check_aggregates(&self) -> Result<(), SettingError> {
+    /// Tables and stopped partitions remember their progress, so no records may share an offset and no batch be left out.
+    fn check_plain_appends(&self, setting: &str) -> Result<(), SettingError> {
         let is_table =
             ["iceberg", "postgres", "redshift", "clickhouse"].iter().any(|kind| self.to.starts_with(kind));
         if is_table || self.is_keyed() {
-            return Err(SettingError::conflict("kpl.unpack is not possible for tables and upserts"));
+            return Err(SettingError::conflict(format!("{setting} is not possible for tables and upserts")));
         }
+        self.check_no_stops(setting)
+    }
+
+    fn check_no_stops(&self, setting: &str) -> Result<(), SettingError> {
         if self.policy.waits() {
-            return Err(SettingError::conflict(
-                "kpl.unpack is not possible with on.reject=stop or reject.retry.time",
-            ));
+            return Err(SettingError::conflict(format!(
+                "{setting} is not possible with on.reject=stop or reject.retry.time"
+            )));
         }
         Ok(())
     }
@@ -183,15 +199,13 @@ fn read_selection(
     Ok(selection)
 }
 
-fn check_function(selection: &Selection, options: &Options) -> Result<(), SettingError> {
-    if selection.topic().is_none() {
-        return Err(SettingError::conflict(
-            "topic.pattern is not possible for a function, which reads one topic",
-        ));
+fn check_function(options: &Options) -> Result<(), SettingError> {
+    if options.contains(decoding::REGISTRY_URL.name) && !options.contains("decode") {
+        return Err(SettingError::conflict("schema.registry.url has no effect on a function without decode"));
     }
     match NOT_FOR_FUNCTIONS.into_iter().find(|name| options.contains(name)) {
         Some(name) => Err(SettingError::conflict(format!(
-            "{name} has no effect on a function, which has the settings window and filter"
+            "{name} has no effect on a function, which has the settings window, decode and filter"
         ))),
         None => Ok(()),
     }

@@ -16,3 +16,4 @@ pub mod import;
 pub mod options;
 pub mod service;
 pub mod task;
+mod unpacking;

@@ -293,6 +293,10 @@ impl Destination for Http {
         Box::pin(self.write_batch(batch))
     }
 
+    fn reject_request(&mut self, reason: &str) -> bool {
+        self.requests.reject_current(reason)
+    }
+
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
         Box::pin(async move {
             let encode =

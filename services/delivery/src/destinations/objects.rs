@@ -3,6 +3,7 @@
 //! **Invariant:** the key of an object depends only on the plan and the records that it covers, and an existing object is
 //! never replaced. A repeated batch therefore adds only what is missing.
 
+mod compression;
 mod file;
 mod store;
 
@@ -19,16 +20,21 @@ use percent_encoding::percent_encode_byte;
 use rows::{COLUMNS_MAX, Column, Expression, Row, RowError, Value};
 
 use super::payload::{self, Payload, batch_id, derived_id};
-use super::template::Template;
+use super::template::{Escape, Template, time_ms};
 use crate::allowed::AllowedDestinations;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Context, Destination, Failure, Forecast, ForecastColumn, Rejection};
 use crate::fitting;
-use crate::options::{Options, SettingError, Table, Text, settings};
+use crate::options::{Choice, Options, SettingError, Table, Text, settings};
+pub(crate) use file::HAS_FIXED_COLUMNS;
 use file::{File, Format};
 pub use store::credentials;
 pub(crate) use store::{STORE_SETTINGS, create, shared_bucket, test};
 
+/// Starts the reason of a rejection with the rules of Firehose, so that the error output can give it another prefix.
+pub(super) const NO_PREFIX: &str = "cannot build the prefix: ";
+const UNUSABLE_KEY: &str =
+    "has a control character, or a part that is empty, has only dots or starts with .weir-";
 /// Hive, Spark, Trino and DuckDB read this as null.
 const MISSING_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
 /// Stores allow keys of 1,024 bytes, including the path of the URL and the file name.
@@ -53,6 +59,8 @@ settings! { SETTINGS;
         "The [start of each object's key](../guides/delivery-objects.md#prefixes).";
     PREFIX_JQ: Text = Text, "prefix.jq", Output,
         "An expression whose object gives `!{field:NAME}` its values. It does not change the record.";
+    HAS_FIREHOSE_RULES: Choice<bool> = Choice(&[("hive", false), ("firehose", true)]), "prefix.rules" = "hive", Output,
+        "`firehose` [encodes no values](../guides/delivery-objects.md#prefixes), and rejects a record without one.";
     TIME_ZONE: Text = Text, "time.zone" = "UTC", Output,
         "The zone of the times in prefixes, such as `Europe/Paris`.";
     EXTENSION: Text = Text, "file.extension", Output, "Replaces the extension of the format.";
@@ -71,11 +79,11 @@ pub fn open(
     let prefix = parse_prefix(&options.get(&PREFIX)?, options)?;
     context.allowed.check_below(url, &[prefix.fixed_directory()])?;
     let compile = |text: String| {
-        Expression::compile(&text)
+        Expression::compile_with_time(&text)
             .map_err(|why| SettingError::invalid("prefix.jq", format!("is invalid: {why}")))
     };
     let prefix_fields = options.find(&PREFIX_JQ)?.map(compile).transpose()?;
-    let extension = options.find(&EXTENSION)?.unwrap_or_else(|| format.extension().to_owned());
+    let extension = options.find(&EXTENSION)?.unwrap_or_else(|| format.extension());
     if extension.len() > EXTENSION_BYTES_MAX
         || !extension.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     {
@@ -96,19 +104,25 @@ pub fn open(
         entropy: context.host.entropy().clone(),
         layout,
         progress: Progress::default(),
+        last_key: None,
     }))
 }
 
-/// Takes the setting `time.zone`.
+/// Takes the settings `time.zone` and `prefix.rules`.
 pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template, SettingError> {
-    let mut template = Template::parse(text.trim_start_matches('/'), escape)
+    let escape = (!options.get(&HAS_FIREHOSE_RULES)?).then_some(escape as Escape);
+    let mut template = Template::new(text.trim_start_matches('/'), escape)
         .map_err(|why| SettingError::Template("prefix", why))?;
     if let Some(name) = options.find(&TIME_ZONE)? {
         template.zone = jiff::tz::TimeZone::get(&name)
             .map_err(|_| SettingError::value("time.zone", name, "be a name such as Europe/Paris"))?;
     }
     let example = template.example() + "0";
-    if !example.chars().all(|c| c.is_ascii_alphanumeric() || "-_.=/".contains(c))
+    if template.has_firehose_rules() {
+        if !is_usable(&example) {
+            return Err(SettingError::invalid("prefix", UNUSABLE_KEY));
+        }
+    } else if !example.chars().all(|c| c.is_ascii_alphanumeric() || "-_.=/".contains(c))
         || example.split('/').any(|segment| segment.is_empty() || segment.starts_with('.'))
     {
         return Err(SettingError::invalid(
@@ -121,6 +135,14 @@ pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template
         return Err(SettingError::invalid("prefix", "is too long for the key of an object"));
     }
     Ok(template)
+}
+
+/// Whether every store takes a key that starts so, and keeps it below the URL. Azure also divides keys at backslashes.
+fn is_usable(prefix: &str) -> bool {
+    let parts = || prefix.rsplit(['/', '\\']);
+    !prefix.contains(char::is_control)
+        && !parts().any(|part| part.starts_with(".weir-"))
+        && !parts().skip(1).any(|directory| directory.bytes().all(|byte| byte == b'.'))
 }
 
 fn directory_of(prefix: &str) -> &str {
@@ -158,6 +180,7 @@ struct Objects {
     entropy: Entropy,
     layout: Layout,
     progress: Progress,
+    last_key: Option<String>,
 }
 
 /// Decides the keys and the content of the objects.
@@ -220,6 +243,9 @@ impl Layout {
                         Err(why) => rejections.push(Rejection { index, reason: why.to_string() }),
                     },
                 },
+                Err(why) if self.prefix.has_firehose_rules() => {
+                    rejections.push(Rejection { index, reason: format!("{NO_PREFIX}{why}") })
+                }
                 Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
             }
         }
@@ -279,15 +305,20 @@ impl Layout {
             let Some((decoded, _)) = self.payload.row(batch, record)? else { return Ok(false) };
             row = match self.prefix_fields.as_ref() {
                 None => decoded,
-                Some(expression) => match expression.run(Value::Struct(decoded))? {
-                    Some(Value::Struct(fields)) => fields,
-                    _ => return Err(RowError("prefix.jq has not returned an object".to_owned())),
-                },
+                Some(expression) => {
+                    match expression.run_at(Value::Struct(decoded), time_ms(&batch.plan, record))? {
+                        Some(Value::Struct(fields)) => fields,
+                        _ => return Err(RowError("prefix.jq has not returned an object".to_owned())),
+                    }
+                }
             };
         }
         self.prefix.render(&batch.plan, record, &row, prefix)?;
         if is_too_long(prefix) {
             return Err(RowError("the prefix of the record is too long for the key of an object".to_owned()));
+        }
+        if self.prefix.has_firehose_rules() && !is_usable(prefix) {
+            return Err(RowError(format!("it {UNUSABLE_KEY}")));
         }
         Ok(true)
     }
@@ -302,7 +333,8 @@ impl Layout {
                 format!("{}-{}{}", record.partition, record.offset, record.part_suffix()).as_bytes(),
             );
         }
-        let (plan, id) = (&batch.plan, id as u64);
+        let plan = &batch.plan;
+        let id = id as u64;
         format!("{prefix}{}-{}-{:010}-{id:016x}{}", self.name, plan.task, plan.number, self.extension)
     }
 }
@@ -320,7 +352,7 @@ impl Objects {
     }
 
     async fn write_before(&mut self, batch: &Batch, end: usize) -> Result<Vec<Rejection>, Failure> {
-        let Objects { bucket, layout, progress, .. } = self;
+        let Objects { bucket, layout, progress, last_key, .. } = self;
         let bucket = &*bucket;
         let id = batch_id(&batch.plan);
         if progress.batch != (id, end) {
@@ -346,6 +378,9 @@ impl Objects {
                 groups.extend(group.divide(records));
                 let key = layout.key(batch, id, &group);
                 let size = bytes.len();
+                if size > 0 {
+                    *last_key = Some(key.clone());
+                }
                 writing_bytes += size;
                 writes.push(async move {
                     if size > 0 {
@@ -374,6 +409,10 @@ impl Destination for Objects {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn written_place(&self) -> Option<String> {
+        self.last_key.clone()
     }
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {

@@ -218,6 +218,13 @@ impl Requests {
         self.progress.rejections.push(Rejection { index, reason });
     }
 
+    /// False if there is no current request.
+    pub(super) fn reject_current(&mut self, reason: &str) -> bool {
+        let items = self.take();
+        items.iter().for_each(|item| self.reject(item.index, reason.to_owned()));
+        !items.is_empty()
+    }
+
     /// The server has rejected the current request because of its content. A single record is rejected. Other
     /// requests are divided: around the record at `suspect`, or else in half.
     pub(super) fn divide(&mut self, suspect: Option<usize>, reason: String) {

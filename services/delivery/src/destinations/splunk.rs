@@ -21,6 +21,7 @@ use super::template::time_ms;
 use crate::batch::{Batch, Record};
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
 use crate::options::{Choice, Flag, Number, Options, SettingError, Table, Text, settings};
+use crate::unpacking::{PARTS_MAX, json_documents};
 
 settings! { SETTINGS;
     INDEX: Text = Text, "index", Output, "The index of the events. The default is that of the token.";
@@ -29,6 +30,8 @@ settings! { SETTINGS;
     HOST: Text = Text, "host", Output, "The host of the events.";
     IS_RAW: Choice<bool> = Choice(&[("json", false), ("raw", true)]), "format" = "json", Output,
         "`raw` sends each value as UTF-8 text.";
+    HAS_EVENTS: Flag = Flag, "events.complete", Output,
+        "Each value is sent as it is, because it has the collector's members such as `event` and `time`.";
     USES_ACKS: Flag = Flag, "acks" = "true", Output,
         "Waits until the events are indexed. The token needs indexer acknowledgement.";
     ACK_TIMEOUT_MS: Number = Number(1..=3_600_000), "ack.timeout.ms" = "300000", Operation,
@@ -58,7 +61,7 @@ struct Splunk {
     endpoint: Endpoint,
     host: Host,
     payload: Payload,
-    /// The start of each event: its index, source, source type and host.
+    /// The start of each event: its index, source, source type and host. Empty with `events.complete`.
     event_start: Vec<u8>,
     requests: Requests,
     /// None if acknowledgements are not used.
@@ -125,6 +128,11 @@ pub fn open(
             event_start.push(b',');
         }
     }
+    if options.get(&HAS_EVENTS)? && std::mem::take(&mut event_start) != b"{" {
+        return Err(SettingError::conflict(
+            "events.complete cannot be combined with index, source, sourcetype or host",
+        ));
+    }
     let mut ack_timeout = None;
     if options.get(&USES_ACKS)? {
         ack_timeout = Some(Duration::from_millis(options.get(&ACK_TIMEOUT_MS)?));
@@ -148,6 +156,14 @@ fn encode(
     record: &Record,
     out: &mut Vec<u8>,
 ) -> Result<bool, RowError> {
+    if start.is_empty() {
+        let is_written = payload.write(batch, record, out)?;
+        // An incomplete event would include the next record.
+        if is_written && json_documents(&Bytes::copy_from_slice(out), PARTS_MAX).is_none() {
+            return Err(RowError("the value is not a sequence of events in JSON".to_owned()));
+        }
+        return Ok(is_written);
+    }
     out.extend_from_slice(start);
     let millis = time_ms(&batch.plan, record);
     out.extend_from_slice(format!(r#""time":{}.{:03},"event":"#, millis / 1000, millis % 1000).as_bytes());

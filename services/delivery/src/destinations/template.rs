@@ -2,6 +2,8 @@
 //!
 //! **Invariant:** a name depends only on the record and the plan, so that a repeated batch gets the same names.
 
+mod java_time;
+
 use std::fmt::Write;
 
 use jiff::Timestamp;
@@ -20,14 +22,16 @@ pub(super) type Escape = fn(&str, &mut String);
 
 pub(super) struct Template {
     parts: Vec<Part>,
-    escape: Escape,
+    /// None with the rules of Firehose: values stay as they are, and all of Java's time letters are known.
+    escape: Option<Escape>,
     pub(super) zone: TimeZone,
 }
 
 enum Part {
     Text(String),
-    /// Letters of Java's `DateTimeFormatter`, which Firehose uses.
+    /// One of `TIME_LETTERS`.
     Time(&'static str),
+    JavaTime(String),
     Field(String, Path),
     Header(String),
     /// The same for all records of a batch.
@@ -56,10 +60,16 @@ pub enum TemplateError {
     UnclosedQuote,
     #[error("has {0:?} in a time pattern: use {known}, or quote it", known = TIME_LETTERS.join(", "))]
     TimeLetters(String),
+    #[error("has the unknown letters {0:?} in a time pattern: quote them if they are text")]
+    JavaLetters(String),
 }
 
 impl Template {
     pub(super) fn parse(text: &str, escape: Escape) -> Result<Template, TemplateError> {
+        Template::new(text, Some(escape))
+    }
+
+    pub(super) fn new(text: &str, escape: Option<Escape>) -> Result<Template, TemplateError> {
         if text.len() > TEMPLATE_BYTES_MAX {
             return Err(TemplateError::TooLong);
         }
@@ -68,7 +78,9 @@ impl Template {
         for piece in pieces {
             let (expression, after) = piece.split_once('}').ok_or(TemplateError::UnclosedExpression)?;
             match expression.split_once(':').unwrap_or((expression, "")) {
-                ("timestamp", pattern) if !pattern.is_empty() => parse_time(pattern, &mut parts)?,
+                ("timestamp", pattern) if !pattern.is_empty() => {
+                    parse_time(pattern, escape.is_none(), &mut parts)?
+                }
                 ("field", name) if !name.is_empty() => {
                     let path = Path::parse(name).map_err(TemplateError::Field)?;
                     parts.push(Part::Field(name.to_owned(), path));
@@ -90,12 +102,16 @@ impl Template {
         Ok(Template { parts, escape, zone: TimeZone::UTC })
     }
 
+    pub(super) fn has_firehose_rules(&self) -> bool {
+        self.escape.is_none()
+    }
+
     pub(super) fn has_fields(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Field(..)))
     }
 
     pub(super) fn has_time(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Time(_)))
+        self.parts.iter().any(|part| matches!(part, Part::Time(_) | Part::JavaTime(_)))
     }
 
     /// The directories that every name starts with.
@@ -123,18 +139,22 @@ impl Template {
             match part {
                 Part::Text(text) => name.push_str(text),
                 Part::Header(header) => match record.header(header).unwrap_or_default() {
-                    text if text.len() <= VALUE_BYTES_MAX => (self.escape)(text, name),
+                    text if text.len() <= VALUE_BYTES_MAX => self.push(header, text, name)?,
                     _ => return Err(RowError(format!("the header {header:?} is too long for a name"))),
                 },
                 Part::Random => {
                     let seed = plan.delivery_id.0 as u64 ^ plan.number ^ u64::from(plan.task) << 48;
                     name.push_str(&format!("{:011x}", seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20));
                 }
-                Part::Topic => (self.escape)(&plan.topic, name),
+                Part::Topic => self.push("topic", &plan.topic, name)?,
                 Part::Partition => name.push_str(&record.position_in_topic().0.to_string()),
                 Part::Time(letters) => {
-                    let time = *time.insert(time.map_or_else(|| time_of(plan, record, &self.zone), Ok)?);
+                    let instant = instant_of(plan, record)?;
+                    let time = *time.get_or_insert_with(|| self.zone.to_datetime(instant));
                     write_time(time, letters, name);
+                }
+                Part::JavaTime(letters) => {
+                    name.extend(java_time::format(letters, instant_of(plan, record)?, &self.zone))
                 }
                 Part::Field(field, path) => {
                     let text = match path.get(row) {
@@ -149,24 +169,44 @@ impl Template {
                     if text.len() > VALUE_BYTES_MAX {
                         return Err(RowError(format!("the field {field:?} is too long for a name")));
                     }
-                    (self.escape)(&text, name);
+                    self.push(field, &text, name)?;
                 }
             }
         }
         Ok(())
     }
+
+    fn push(&self, source: &str, value: &str, name: &mut String) -> Result<(), RowError> {
+        match self.escape {
+            Some(escape) => escape(value, name),
+            None if value.is_empty() => {
+                return Err(RowError(format!("{source:?} is missing, null or empty")));
+            }
+            None => name.push_str(value),
+        }
+        Ok(())
+    }
 }
 
-fn parse_time(mut pattern: &str, parts: &mut Vec<Part>) -> Result<(), TemplateError> {
+fn parse_time(mut pattern: &str, is_java: bool, parts: &mut Vec<Part>) -> Result<(), TemplateError> {
     while let Some(first) = pattern.chars().next() {
         if first == '\'' {
             let (text, rest) = pattern[1..].split_once('\'').ok_or(TemplateError::UnclosedQuote)?;
-            parts.push(Part::Text(text.to_owned()));
+            // In Java, two quotes stand for one.
+            let has_quote = is_java && (text.is_empty() || rest.starts_with('\''));
+            parts.push(Part::Text(text.to_owned() + if has_quote { "'" } else { "" }));
             pattern = rest;
             continue;
         }
         let (run, rest) = pattern.split_at(pattern.find(|c| c != first).unwrap_or(pattern.len()));
         parts.push(match TIME_LETTERS.into_iter().find(|letters| *letters == run) {
+            _ if is_java && first.is_ascii_alphabetic() => {
+                java_time::format(run, Timestamp::UNIX_EPOCH, &TimeZone::UTC)
+                    .ok_or_else(|| TemplateError::JavaLetters(run.to_owned()))?;
+                Part::JavaTime(run.to_owned())
+            }
+            // An optional section is always written.
+            _ if is_java => Part::Text(run.replace(['[', ']'], "")),
             Some(letters) => Part::Time(letters),
             None if first.is_alphabetic() => {
                 return Err(TemplateError::TimeLetters(run.to_owned()));
@@ -183,11 +223,10 @@ pub(super) fn time_ms(plan: &Plan, record: &Record) -> i64 {
     if record.timestamp_ms < 0 { plan.time_ms } else { record.timestamp_ms }
 }
 
-fn time_of(plan: &Plan, record: &Record, zone: &TimeZone) -> Result<DateTime, RowError> {
+fn instant_of(plan: &Plan, record: &Record) -> Result<Timestamp, RowError> {
     let millis = time_ms(plan, record);
-    let time = Timestamp::from_millisecond(millis)
-        .map_err(|_| RowError(format!("the timestamp {millis} is after the year 9999")))?;
-    Ok(zone.to_datetime(time))
+    Timestamp::from_millisecond(millis)
+        .map_err(|_| RowError(format!("the timestamp {millis} is after the year 9999")))
 }
 
 fn write_time(time: DateTime, letters: &str, name: &mut String) {

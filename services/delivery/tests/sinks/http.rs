@@ -103,6 +103,16 @@ async fn splunk_gets_events_again_until_it_acknowledges_them() {
 }
 
 #[tokio::test]
+async fn splunk_gets_complete_events_as_they_are() {
+    let (url, requests) = mock(|_, _| (200, r#"{"code":0}"#.into())).await;
+    let settings = [("secret.token", "t"), ("acks", "false"), ("format", "raw"), ("events.complete", "true")];
+    let values = [r#"{"event":"#, r#"{"event":1}{"event":2}"#];
+    let rejections = open(splunk::open, &url, &settings, &local()).write(&batch_of(0, 0, &values)).await;
+    assert_eq!(indexes(&rejections.unwrap()), [0]);
+    assert_eq!(requests.lock().unwrap()[0].1, values[1]);
+}
+
+#[tokio::test]
 async fn splunk_gets_no_events_if_the_token_has_no_acknowledgements() {
     let (url, requests) = mock(|_, _| (400, r#"{"code":14}"#.into())).await;
     let mut splunk = open(splunk::open, &url, &[("secret.token", "t")], &local());

@@ -1,5 +1,6 @@
 //! Files in a simulated store, a directory and MinIO.
 
+mod firehose;
 mod fitting;
 
 use std::collections::BTreeMap;

@@ -1,16 +1,20 @@
 //! Encodes the records of one prefix as a file.
 
-use std::io::{self, Write};
+use std::io;
 
 use bytes::Bytes;
-use flate2::write::GzEncoder;
-use rows::{Column, Columns, Compression, Fitting, ParquetError, ParquetWriter, Row, RowError, Rules, Type};
+use rows::{
+    Column, Columns, Compression, Fitting, ParquetError, ParquetWriter, Projection, Row, RowError, Rules,
+    Type,
+};
 
-use crate::batch::{Batch, share_thread};
+use super::compression::{Codec, Compressor};
+use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
 use crate::destinations::payload::Payload;
 use crate::fitting;
-use crate::options::{Choice, Options, SettingError, settings};
+use crate::options::{Choice, Flag, Options, Pairs, SettingError, settings};
+use crate::unpacking::{PARTS_MAX, json_documents};
 
 /// The compressors are slow with small pieces.
 const PIECE_BYTES: usize = 64 << 10;
@@ -20,13 +24,20 @@ settings! { SETTINGS;
         Choice(&[("json", Encoding::Json), ("raw", Encoding::Raw), ("parquet", Encoding::Parquet)]),
         "format" = "json", Output, "`json` has one line for each row, and `raw` the values as they were produced.";
     COMPRESSION: Choice<Codecs> = Choice(&[
-            ("none", (Some(Codec::None), Some(Compression::None))),
-            ("gzip", (Some(Codec::Gzip), None)),
-            ("zstd", (Some(Codec::Zstd), Some(Compression::Zstd))),
-            ("snappy", (None, Some(Compression::Snappy))),
+            ("none", (Codec::None, Some(Compression::None))),
+            ("gzip", (Codec::Gzip, Some(Compression::Gzip))),
+            ("zstd", (Codec::Zstd, Some(Compression::Zstd))),
+            ("snappy", (Codec::Snappy, Some(Compression::Snappy))),
+            ("hadoop-snappy", (Codec::HadoopSnappy, None)),
+            ("zip", (Codec::Zip, None)),
         ]),
-        "compression", Output, "Parquet takes `zstd`, `snappy` or `none`, and the other formats `none`, `gzip` or \
-        `zstd`. The first is the default.";
+        "compression", Output, "The default is `none`, and `zstd` for Parquet, which does not take the last two. \
+        Outside of Parquet, `snappy` has the framing of snappy-java.";
+    HAS_FIXED_COLUMNS: Flag = Flag, "columns.fixed", Output,
+        "Each Parquet file has [exactly the columns](../guides/delivery-objects.md#one-schema-for-all-files) of \
+        `schema.subject` and `column.types`.";
+    SOURCES: Pairs = Pairs, "columns.sources", Output, "With `columns.fixed`: for a column, the name of its field.";
+    REPLACES_DOTS: Flag = Flag, "names.replace.dots", Output, "With `columns.fixed`: the field `a.b` fills the column `a_b`.";
     DELIMITER: Choice<&str> = Choice(&[("newline", "\n"), ("none", "")]), "delimiter" = "newline", Output,
         "Follows each record of the format `raw`.";
 }
@@ -38,21 +49,15 @@ pub(crate) enum Encoding {
     Parquet,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) enum Codec {
-    None,
-    Gzip,
-    Zstd,
-}
-
 /// What a value of `compression` means for a whole file, and for Parquet.
-type Codecs = (Option<Codec>, Option<Compression>);
+type Codecs = (Codec, Option<Compression>);
 
 pub(super) enum Format {
     Json(Codec),
     /// With the bytes that follow each record.
     Raw(Codec, &'static str),
     Parquet(Compression, Fitting),
+    FixedParquet(Compression, Projection),
 }
 
 impl Format {
@@ -62,27 +67,38 @@ impl Format {
             let format = if encoding == Encoding::Json { "json" } else { "parquet" };
             return Err(SettingError::conflict(format!("delimiter needs the format raw, not {format}")));
         }
-        let codecs = options.find(&COMPRESSION)?.unwrap_or((Some(Codec::None), Some(Compression::Zstd)));
+        let codecs = options.find(&COMPRESSION)?.unwrap_or((Codec::None, Some(Compression::Zstd)));
         match (encoding, codecs) {
-            (Encoding::Json, (Some(codec), _)) => Ok(Format::Json(codec)),
-            (Encoding::Raw, (Some(codec), _)) => Ok(Format::Raw(codec, options.get(&DELIMITER)?)),
-            (Encoding::Parquet, (_, Some(codec))) => Ok(Format::Parquet(codec, fitting::read(options)?)),
+            (Encoding::Json, (codec, _)) => Ok(Format::Json(codec)),
+            (Encoding::Raw, (codec, _)) => Ok(Format::Raw(codec, options.get(&DELIMITER)?)),
+            (Encoding::Parquet, (_, Some(compression))) => Format::parquet(compression, options),
             (Encoding::Parquet, _) => {
-                Err(SettingError::value(COMPRESSION.name, "gzip", "be one of zstd, snappy, none"))
+                Err(SettingError::invalid(COMPRESSION.name, "must be zstd, snappy, gzip or none for Parquet"))
             }
-            _ => Err(SettingError::value(COMPRESSION.name, "snappy", "be one of none, gzip, zstd")),
         }
+    }
+
+    fn parquet(compression: Compression, options: &mut Options) -> Result<Format, SettingError> {
+        if !options.get(&HAS_FIXED_COLUMNS)? {
+            return Ok(Format::Parquet(compression, fitting::read(options)?));
+        }
+        let projection = Projection {
+            ignores_case: fitting::declarations(options)?.ignores_case,
+            replaces_dots: options.get(&REPLACES_DOTS)?,
+            sources: options.get(&SOURCES)?,
+        };
+        Ok(Format::FixedParquet(compression, projection))
     }
 
     pub(super) fn is_raw(&self) -> bool {
         matches!(self, Format::Raw(..))
     }
 
-    pub(super) fn extension(&self) -> &'static str {
+    pub(super) fn extension(&self) -> String {
         match *self {
-            Format::Json(codec) => [".json", ".json.gz", ".json.zst"][codec as usize],
-            Format::Raw(codec, _) => ["", ".gz", ".zst"][codec as usize],
-            Format::Parquet(..) => ".parquet",
+            Format::Json(codec) => format!(".json{}", codec.extension()),
+            Format::Raw(codec, _) => codec.extension().to_owned(),
+            Format::Parquet(..) | Format::FixedParquet(..) => ".parquet".to_owned(),
         }
     }
 
@@ -99,6 +115,9 @@ impl Format {
             Format::Json(codec) => source.compressed(codec, "\n").await.map_err(|why| why.to_string()),
             Format::Raw(codec, delimiter) => {
                 source.compressed(codec, delimiter).await.map_err(|why| why.to_string())
+            }
+            Format::FixedParquet(compression, ref projection) => {
+                source.fixed_parquet(compression, projection).await.map_err(|why| why.to_string())
             }
             Format::Parquet(compression, ref fitting) => {
                 source.parquet(compression, fitting).await.map_err(|why| why.to_string())
@@ -121,6 +140,11 @@ pub(super) struct File {
     pub(super) overflowing_rows: usize,
 }
 
+/// Whether valid JSON is something else than an object.
+fn is_other_json(text: &[u8]) -> bool {
+    !text.trim_ascii_end().ends_with(b"}")
+}
+
 struct Source<'a> {
     payload: &'a Payload,
     batch: &'a Batch,
@@ -137,32 +161,10 @@ impl Source<'_> {
     }
 
     async fn compressed(&mut self, codec: Codec, delimiter: &str) -> io::Result<Bytes> {
-        let mut file = Vec::new();
-        let count = match codec {
-            Codec::None => self.write(delimiter, &mut file, Vec::len).await?,
-            Codec::Gzip => {
-                let mut encoder = GzEncoder::new(&mut file, flate2::Compression::new(3));
-                let count = self.write(delimiter, &mut encoder, |it| it.get_ref().len()).await?;
-                encoder.finish().map(|_| count)?
-            }
-            Codec::Zstd => {
-                let mut encoder = zstd::Encoder::new(&mut file, 1)?;
-                let count = self.write(delimiter, &mut encoder, |it| it.get_ref().len()).await?;
-                encoder.finish().map(|_| count)?
-            }
-        };
-        Ok(if count == 0 { Bytes::new() } else { file.into() })
-    }
-
-    /// Returns the number of records that it has written.
-    async fn write<W: Write>(
-        &mut self,
-        delimiter: &str,
-        out: &mut W,
-        size_bytes: fn(&W) -> usize,
-    ) -> io::Result<usize> {
-        let (mut piece, mut count) = (Vec::new(), 0);
-        while let Some(index) = self.next_index(size_bytes(out)) {
+        let mut out = Compressor::new(codec)?;
+        let mut piece = Vec::new();
+        let mut count = 0;
+        while let Some(index) = self.next_index(out.size_bytes()) {
             share_thread(self.file.records).await;
             match self.payload.write(self.batch, &self.batch.records[index], &mut piece) {
                 Ok(false) => {}
@@ -173,11 +175,62 @@ impl Source<'_> {
                 Err(RowError(reason)) => self.file.rejections.push(Rejection { index, reason }),
             }
             if piece.len() >= PIECE_BYTES {
-                out.write_all(&piece)?;
+                out.write(&piece)?;
                 piece.clear();
             }
         }
-        out.write_all(&piece).map(|()| count)
+        out.write(&piece)?;
+        Ok(if count == 0 { Bytes::new() } else { out.finish()?.into() })
+    }
+
+    async fn fixed_parquet(
+        &mut self,
+        compression: Compression,
+        projection: &Projection,
+    ) -> Result<Bytes, ParquetError> {
+        let columns = self.batch.decoder.declared_columns().map_err(|why| ParquetError(why.0))?;
+        let mut writer = ParquetWriter::new(&columns, compression);
+        while let Some(index) = self.next_index(writer.size_bytes()) {
+            share_thread(self.file.records).await;
+            if let Err(RowError(reason)) = self.push_documents(&mut writer, index, projection, &columns) {
+                self.file.rejections.push(Rejection { index, reason });
+            }
+        }
+        self.file.columns = columns;
+        Ok(if writer.rows() == 0 { Bytes::new() } else { writer.finish()?.bytes })
+    }
+
+    /// Writes all JSON documents of the record or none, so that its dead letter can be sent again.
+    fn push_documents(
+        &self,
+        writer: &mut ParquetWriter,
+        index: usize,
+        projection: &Projection,
+        columns: &[Column],
+    ) -> Result<(), RowError> {
+        let mut convert = |record: &Record, writes: bool| -> Result<(), RowError> {
+            let Some((row, _)) = self.payload.row(self.batch, record)? else { return Ok(()) };
+            // The decoder has made a row of it, whose only field would be dropped.
+            if record.value.as_ref().is_some_and(|it| is_other_json(it))
+                && !self.batch.decoder.has_expression()
+                && !self.batch.decoder.has_schema(record)
+            {
+                return Err(RowError("the value is not a JSON object".to_owned()));
+            }
+            let row = projection.apply(row, columns)?;
+            if writes { writer.push(&row, None) } else { Ok(()) }
+        };
+        let record = &self.batch.records[index];
+        let Err(error) = convert(record, true) else { return Ok(()) };
+        let documents = record.value.as_ref().and_then(|it| json_documents(it, PARTS_MAX)).ok_or(error)?;
+        let mut part = record.clone();
+        for writes in [false, true] {
+            for document in &documents {
+                part.value = Some(document.clone());
+                convert(&part, writes)?;
+            }
+        }
+        Ok(())
     }
 
     async fn parquet(&mut self, compression: Compression, fitting: &Fitting) -> Result<Bytes, ParquetError> {
