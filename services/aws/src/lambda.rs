@@ -31,7 +31,8 @@ const FIXED: &str =
 const KAFKA_CONFIGS: [&str; 2] = ["AmazonManagedKafkaEventSourceConfig", "SelfManagedKafkaEventSourceConfig"];
 
 pub(crate) async fn serve(request: &Request) -> Result<(u16, Value)> {
-    let (method, segments) = (request.head.method.as_str(), request.segments());
+    let method = request.head.method.as_str();
+    let segments = request.segments();
     let permission = if method == "GET" { Operation::DescribeConfigs } else { Operation::AlterConfigs };
     let find = |uuid: &str| Managed::find(request, Api::Lambda, &format!("{PREFIX}{uuid}"), permission);
     Ok(match (method, &segments.iter().skip(1).map(|it| &**it).collect::<Vec<_>>()[..]) {
@@ -70,7 +71,8 @@ pub(crate) async fn serve(request: &Request) -> Result<(u16, Value)> {
 }
 
 fn describe(request: &Request, mapping: &Managed, states: &[Description]) -> Value {
-    let (mut json, delivery) = (mapping.arguments(), &mapping.delivery);
+    let mut json = mapping.arguments();
+    let delivery = &mapping.delivery;
     let uuid = delivery.name.trim_start_matches(PREFIX);
     let found = states.iter().find(|it| delivery.name == *it.name);
     let is_changing = found.is_some_and(|it| it.state == State::Starting);
@@ -122,7 +124,8 @@ fn function_of(arguments: &Value) -> &str {
 }
 
 fn list(request: &Request, states: &[Description]) -> Result<Value> {
-    let (source, function) = (request.parameter("EventSourceArn"), request.parameter("FunctionName"));
+    let source = request.parameter("EventSourceArn");
+    let function = request.parameter("FunctionName");
     let is_wanted = |it: Value| {
         (source.is_empty() || it["EventSourceArn"] == source)
             && (function.is_empty() || function_of(&it) == function_name(&function))
@@ -214,7 +217,8 @@ async fn start_of(request: &Request, topics: &[&str]) -> Result<String> {
 
 /// Returns the UUID.
 async fn create(request: &Request) -> Result<String> {
-    let (given, tags) = (Input::of(&request.arguments.json), TagChange::adding(request.get("Tags"))?);
+    let given = Input::of(&request.arguments.json);
+    let tags = TagChange::adding(request.get("Tags"))?;
     given.reject_others(&format!("{CHANGEABLE} {FIXED}"))?;
     let source = Source::read(given)?;
     let mut arguments = json!({"BatchSize": 100, "FunctionResponseTypes": []});
@@ -242,7 +246,8 @@ async fn create(request: &Request) -> Result<String> {
 }
 
 async fn update(request: &Request, mapping: &Managed) -> Result<()> {
-    let (given, mut arguments) = (Input::of(&request.arguments.json), mapping.arguments());
+    let given = Input::of(&request.arguments.json);
+    let mut arguments = mapping.arguments();
     given.reject_others(CHANGEABLE)?;
     if let [enabled @ Input { name: "Enabled", .. }] = given.members()?[..] {
         return mapping.set_enabled(request, enabled.flag_or(true)?).await;

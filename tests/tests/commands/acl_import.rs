@@ -47,18 +47,22 @@ fn a_policy_is_shown_first_and_imported_only_with_all_its_denials() {
 
 #[test]
 fn a_policy_for_all_topics_grants_nothing_in_the_registry() {
+    let logs = tempfile::tempdir().unwrap();
     let node = Node::start(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
+        "weir.audit.topic=audit",
+        &format!("weir.audit.file={}/audit.log", logs.path().display()),
         &format!("weir.registry.address=127.0.0.1:{}", tests::process::free_port()),
     ]);
     let cli = Cli(node.bootstrap());
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, r#""string""#).unwrap();
     cli.run(&format!("schema register orders-value {} --format avro", file.path().display())).out();
+    let _ = cli.run("topic create audit");
     std::fs::write(&file, POLICY.replace("orders*", "*")).unwrap();
     cli.run(&format!("acl import {} --principal User:ANONYMOUS --execute", file.path().display())).out();
-    let check = "acl check --principal User:ANONYMOUS --operation Write --topic orders --topic _schemas";
-    cli.await_rows(check, &["allowed"], &json!([[true], [false]]));
+    let check = "acl check --principal User:ANONYMOUS --operation Write --topic orders --topic _schemas --topic audit";
+    cli.await_rows(check, &["allowed"], &json!([[true], [false], [false]]));
     cli.assert_fails("schema show orders-value", "has a DENY ACL for TOPIC::registry");
 }

@@ -26,7 +26,7 @@ pub enum FunctionCommand {
     },
     /// Start a Lambda handler and call it with the records of topics, until a signal. To let the cluster call a URL
     /// instead, use `weir delivery create --to lambda+URL`
-    #[command(alias = "create")]
+    #[command(visible_alias = "create")]
     Run(Box<FunctionRunArgs>),
 }
 

@@ -105,8 +105,8 @@ impl<'a> Envelope<'a> {
             None => write!(out, r#"{{"eventSource":"SelfManagedKafka""#),
         };
         let (partition, _) = records[0].position_in_topic();
-        let (servers, name) =
-            (Value::from(self.servers.as_str()), Value::from(format!("{}-{partition}", self.topic)));
+        let servers = Value::from(self.servers.as_str());
+        let name = Value::from(format!("{}-{partition}", self.topic));
         let _ = write!(out, r#","bootstrapServers":{servers},"records":{{{name}:["#);
         let start = format!(r#"{{"topic":{},"partition":{partition},"offset":"#, Value::from(self.topic));
         write_list(&mut out, records, |out, record| {
@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn an_event_has_signed_header_bytes_and_leaves_out_null_fields() {
         let headers = vec![("h\"".to_owned(), Some("é".into())), ("n".to_owned(), None)];
-        let (key, value) = (Some("k".into()), Some("".into()));
+        let key = Some("k".into());
+        let value = Some("".into());
         let first = Record { offset: 15, timestamp_ms: 7, key, value, headers, ..Record::default() };
         let second = Record { offset: 16, has_append_time: true, ..Record::default() };
         let event =

@@ -145,7 +145,8 @@ impl Function {
         record: &Record,
         cause: &Cause,
     ) -> Result<(), TaskError> {
-        let (partitions, mut result) = (writer.partitions().await?, Ok(()));
+        let partitions = writer.partitions().await?;
+        let mut result = Ok(());
         for (key, has_payload) in [(&record.key, true), (&record.key, false), (&None, false)] {
             let value = self.failure_record(std::slice::from_ref(record), cause, has_payload);
             result = writer
@@ -160,7 +161,9 @@ impl Function {
     }
 
     fn failure_record(&self, records: &[Record], cause: &Cause, has_payload: bool) -> String {
-        let (envelope, first, last) = (self.envelope(), &records[0], &records[records.len() - 1]);
+        let envelope = self.envelope();
+        let first = &records[0];
+        let last = &records[records.len() - 1];
         let payload = self.event(records, &Views::new());
         let function_arn =
             self.mapping.function_arn.clone().unwrap_or_else(|| function_arn(&self.definition.name));

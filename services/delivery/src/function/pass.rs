@@ -304,7 +304,8 @@ impl Run {
             attempts += 1;
             match decide_next(&self.function.mapping, records.len(), attempts) {
                 Next::Bisect => {
-                    let (function, partition) = (&self.function.definition.name, self.partition);
+                    let function = &self.function.definition.name;
+                    let partition = self.partition;
                     tracing::info!(function, partition, offset = records[0].offset, error = ?reason, "a batch has failed; bisecting it");
                     self.report(&TaskError::Unavailable(reason));
                     return Ok(());
@@ -328,7 +329,8 @@ impl Run {
         request_id: &str,
         records: &[Record],
     ) -> Result<Result<Reply, TaskError>, Stopped> {
-        let (function, has_failed) = (&self.function, self.progress.lock()[self.index].error.is_some());
+        let function = &self.function;
+        let has_failed = self.progress.lock()[self.index].error.is_some();
         let permits = async {
             (function.repeated_calls.acquire_many(has_failed.into()).await, function.calls.acquire().await)
         };
@@ -364,8 +366,11 @@ impl Run {
                     .await?;
             }
         }
-        let (function, partition) = (&self.function.definition.name, self.partition);
-        let (offset, count, stored_in) = (records[0].offset, records.len(), self.function.failures.name());
+        let function = &self.function.definition.name;
+        let partition = self.partition;
+        let offset = records[0].offset;
+        let count = records.len();
+        let stored_in = self.function.failures.name();
         tracing::warn!(function, partition, offset, count, stored_in, error = ?cause.reason, "records were given up");
         self.outcome.given_up += count;
         Ok(())
@@ -412,7 +417,8 @@ impl Run {
     }
 
     async fn wait_after(&mut self, error: TaskError) -> Result<(), Stopped> {
-        let (function, partition) = (&self.function.definition.name, self.partition);
+        let function = &self.function.definition.name;
+        let partition = self.partition;
         if let Some(offset) = self.report(&error) {
             tracing::warn!(function, partition, offset, error = ?error.to_string(), "a batch has failed; retrying");
         }

@@ -55,8 +55,8 @@ impl Process {
     pub(super) fn start(mut command: Command) -> io::Result<Process> {
         end_with_parent(&mut command);
         let child = command.process_group(0).spawn()?;
-        let (group, (ended, status)) =
-            (Arc::new(Group(Mutex::new(Some(Pid::from_child(&child))))), watch::channel(None));
+        let group = Arc::new(Group(Mutex::new(Some(Pid::from_child(&child)))));
+        let (ended, status) = watch::channel(None);
         let process = Process { group: Arc::clone(&group), status };
         std::thread::Builder::new()
             .name("weir-handler".to_owned())

@@ -166,8 +166,9 @@ impl Handler for Processes {
     fn call<'a>(&'a self, request_id: &'a str, event: Bytes) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
             let mut runtime = self.take().await.map_err(CallError::Unreachable)?;
-            let (clock, timeout, function_arn) =
-                (self.host.clock(), self.timeout, &self.environment.function_arn);
+            let clock = self.host.clock();
+            let timeout = self.timeout;
+            let function_arn = &self.environment.function_arn;
             let deadline_ms = clock.wall_ms() + timeout.as_millis() as i64;
             let result = tokio::select! {
                 biased;

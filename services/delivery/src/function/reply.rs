@@ -179,8 +179,8 @@ impl Returned {
         if let Some(index) = self.partition.filter(|index| !(0..partitions).contains(index)) {
             return Err(OutputError::Partition(index));
         }
-        let (key, value) =
-            (field("key", self.key, self.key_text)?, field("value", self.value, self.value_text)?);
+        let key = field("key", self.key, self.key_text)?;
+        let value = field("value", self.value, self.value_text)?;
         let headers = self.headers.into_iter().flatten().flatten().map(header).collect::<Option<_>>();
         let headers = headers.ok_or(OutputError::Header)?;
         let placed = Outgoing::new(key, value, source, partitions);

@@ -95,8 +95,9 @@ impl Writer {
     async fn send(&self, producer: &Producer, records: &[Outgoing]) -> Result<(), ClientError> {
         let now_ms = self.kafka.host.clock().wall_ms();
         for Outgoing { partition, timestamp_ms, key, value, headers } in records {
-            let (timestamp_ms, key, value) =
-                (timestamp_ms.unwrap_or(now_ms), key.as_deref(), value.as_deref());
+            let timestamp_ms = timestamp_ms.unwrap_or(now_ms);
+            let key = key.as_deref();
+            let value = value.as_deref();
             producer.send(&self.topic, *partition, NewRecord { timestamp_ms, key, value, headers }).await?;
         }
         producer.flush().await

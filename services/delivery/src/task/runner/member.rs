@@ -29,7 +29,8 @@ impl Runner {
         function: Arc<Function>,
         mut stops: watch::Receiver<bool>,
     ) -> Result<(), TaskError> {
-        let (mut starts, mut is_first) = (None, true);
+        let mut starts = None;
+        let mut is_first = true;
         while let Err(error) = Box::pin(self.join(&function, &mut starts, stops.clone())).await {
             if *stops.borrow()
                 || std::mem::take(&mut is_first)
@@ -75,8 +76,9 @@ impl Runner {
     /// `latest` applies only to a group that has never read the topic. Otherwise a partition without an offset was
     /// added later, and its records must not be skipped.
     async fn find_starts(&mut self, topic_id: Uuid, partitions: i32) -> Result<Starts, TaskError> {
-        let (kafka, group, topic) =
-            (&self.task.kafka, self.input.group.as_str().into(), Str::from(self.input.topic.as_str()));
+        let kafka = &self.task.kafka;
+        let group = self.input.group.as_str().into();
+        let topic = Str::from(self.input.topic.as_str());
         let committed = kafka.cluster.confirmed_offsets(&group).await?;
         let missing: Vec<i32> =
             (0..partitions).filter(|it| !committed.contains_key(&(topic.clone(), *it))).collect();

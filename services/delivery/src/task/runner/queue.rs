@@ -197,7 +197,8 @@ impl Queue {
         while !wanted.is_empty() {
             let batches = take_batches(&mut wanted, &self.function.mapping);
             let offsets = batches.iter().flatten().map(|record| record.offset).collect();
-            let ((pass, work), serial) = (Pass::new(&self.function, batches, mode), self.last_serial + 1);
+            let (pass, work) = Pass::new(&self.function, batches, mode);
+            let serial = self.last_serial + 1;
             self.last_serial = serial;
             self.held.insert(serial, Held { pass, partition: partition.clone(), offsets });
             let work = Box::pin(async move { (serial, work.await) });

@@ -72,7 +72,9 @@ impl<'a> Tracks<'a> {
         source: &'a mut Source,
         starts: Option<&'a BTreeMap<i32, i64>>,
     ) -> Tracks<'a> {
-        let (tracks, work, commit_at) = (BTreeMap::new(), FuturesUnordered::new(), runner.now());
+        let tracks = BTreeMap::new();
+        let work = FuturesUnordered::new();
+        let commit_at = runner.now();
         Tracks {
             run: runner.task.kafka.host.entropy().u64() as u32,
             runner,
@@ -214,8 +216,12 @@ impl<'a> Tracks<'a> {
 
     /// Returns the earliest end of a window.
     fn start_passes(&mut self) -> Instant {
-        let (now, bytes_max, mapping) = (self.runner.now(), self.queue_bytes_max(), &self.function.mapping);
-        let (mut wake_at, mut passes, mut closed) = (self.runner.check_at, Vec::new(), Vec::new());
+        let now = self.runner.now();
+        let bytes_max = self.queue_bytes_max();
+        let mapping = &self.function.mapping;
+        let mut wake_at = self.runner.check_at;
+        let mut passes = Vec::new();
+        let mut closed = Vec::new();
         let has_room =
             self.bytes() < self.part_of(self.runner.task.definition.batch_bytes + EXCESS_BYTES_MAX);
         let input = &self.runner.input;
@@ -338,7 +344,8 @@ impl Tracks<'_> {
     /// An error stops only the track, until the next check.
     fn read(&mut self, event: Event) {
         let Some((_, partition)) = event.partition().cloned() else { return };
-        let (mut read, now) = (Collected::default(), self.runner.now());
+        let mut read = Collected::default();
+        let now = self.runner.now();
         let error = self.source.apply(event, &mut read, self.queue_bytes_max().min(READ_BYTES_MAX)).err();
         read.gaps.into_iter().for_each(|(partition, offsets)| self.runner.note_gap(partition, offsets));
         let Some(track) = self.tracks.get_mut(&partition) else { return };
@@ -387,7 +394,8 @@ impl Tracks<'_> {
                 track.committed = Some(mark);
             }
             Done::Failed(error) => {
-                let (function, text) = (&self.runner.task.definition.name, error.to_string());
+                let function = &self.runner.task.definition.name;
+                let text = error.to_string();
                 tracing::warn!(function, partition, error = ?text, "cannot commit the output; continuing at the committed offset");
                 if matches!(error, TaskError::Stopped(_) | TaskError::TooLarge(_)) {
                     track.refused_end = track.refused_end.max(track.mark().offset);

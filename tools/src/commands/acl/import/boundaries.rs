@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::configs::{Entity, EntityKind, describe_configs};
 use admin::ownership::{self, Use};
 use admin::{AdminError, Client};
 use metadata::acls::{WILDCARD, services};
@@ -10,7 +11,7 @@ use metadata::ownership::{BUFFER_PREFIX, SCHEMAS_TOPIC};
 use protocol::access::Operation::{self, All, AlterConfigs, Delete, Describe, Write};
 use protocol::access::ResourceType::{self, Group, Topic, TransactionalId};
 
-use super::conversion::Service::{self, Firehose, Kafka, Kinesis, Registry};
+use super::conversion::Service::{self, AuditLog, Firehose, Kafka, Kinesis, Registry};
 use super::conversion::{Conversion, Entry, covers, overlap};
 use super::policy::Statement;
 
@@ -32,11 +33,13 @@ impl Topics {
         let names: Vec<String> =
             all.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect();
         let ownership = ownership::read(client, &names).await?;
+        let audit_topic = audit_topic(client).await;
         let service_of = |name: &str| {
             let uses = ownership.uses.get(name).map_or(&[][..], Vec::as_slice);
             let is_of_delivery = matches!(ownership.of_topic(name), Some(ownership::Owner::Delivery(_)))
                 || uses.iter().any(|it| matches!(it, Use::DeadLetters(_)));
             match uses.contains(&Use::Stream) {
+                _ if audit_topic.as_deref() == Some(name) => AuditLog,
                 _ if is_of_delivery || name.starts_with(BUFFER_PREFIX) => Firehose,
                 true => Kinesis,
                 false => Kafka,
@@ -44,6 +47,13 @@ impl Topics {
         };
         Ok(Topics(names.into_iter().map(|name| (service_of(&name), name)).collect()))
     }
+}
+
+/// None also if the user may not read the settings of brokers.
+async fn audit_topic(client: &Client) -> Option<protocol::Str> {
+    let broker =
+        Entity { kind: EntityKind::Broker, name: client.cluster.view().brokers.keys().next()?.to_string() };
+    describe_configs(client, &broker, &["weir.audit.topic"]).await.ok()?.pop()?.configs.pop()?.value
 }
 
 fn has_topic_wildcard(entry: &Entry) -> bool {

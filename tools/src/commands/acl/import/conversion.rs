@@ -79,6 +79,7 @@ pub(super) enum Service {
     Kinesis,
     Firehose,
     Registry,
+    AuditLog,
 }
 
 /// An ACL without its principal and its permission.
@@ -113,7 +114,8 @@ pub(super) fn convert(statements: &[Statement], cluster: Option<&str>) -> Result
     let granted: BTreeSet<Rule> =
         statements.iter().filter(|it| !it.is_deny).flat_map(|it| rules_of(it, &cluster).0).collect();
     for statement in statements {
-        let ((rules, problems), label) = (rules_of(statement, &cluster), &statement.label);
+        let (rules, problems) = rules_of(statement, &cluster);
+        let label = &statement.label;
         if rules.is_empty() && problems.is_empty() {
             if !statement.actions.iter().any(|it| is_of_other_service(it)) {
                 conversion.notes.push(format!(
@@ -154,7 +156,8 @@ fn is_of_other_service(pattern: &str) -> bool {
 
 /// The parts of a statement that ACLs can express, and a reason for each other part.
 fn rules_of<'a>(statement: &'a Statement, cluster: &ClusterArn) -> (Vec<Rule<'a>>, BTreeSet<String>) {
-    let (mut rules, mut problems) = (Vec::new(), BTreeSet::new());
+    let mut rules = Vec::new();
+    let mut problems = BTreeSet::new();
     for action in ACTIONS.into_iter().filter(|action| action.is_in(statement)) {
         for resource in &statement.resources {
             if let Some((start, _)) = resource.split_once("${") {

@@ -100,8 +100,9 @@ impl Tracks<'_> {
     }
 
     pub(super) fn start_opening(&mut self, partition: i32) {
-        let (kafka, input, topic_id) =
-            (self.runner.task.kafka.clone(), self.runner.input.clone(), self.source.topic_id());
+        let kafka = self.runner.task.kafka.clone();
+        let input = self.runner.input.clone();
+        let topic_id = self.source.topic_id();
         let track = self.track(partition);
         let wait = if track.commit_error.is_some() { track.backoff.next_wait() } else { Duration::ZERO };
         track.committer = Committer::Opening;
