@@ -260,9 +260,10 @@ mod tests {
 
     #[test]
     fn a_container_reads_the_variables_of_kafkas_images_and_is_reachable() {
+        let root = tempfile::tempdir().expect("a directory");
         let read = |variables: &[(&str, &str)]| {
             let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let settings = Settings::read(None, variables, &[]).expect("read");
+            let settings = Settings::read_under(root.path(), None, variables, &[]).expect("read");
             let mut values = settings.values.clone();
             settings.fill_in(&mut values, &[("listeners", "PLAINTEXT://127.0.0.1:9092")]);
             (values, settings.notes)

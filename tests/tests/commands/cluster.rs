@@ -75,6 +75,7 @@ fn unhealthy_partitions_are_listed_only_while_a_broker_is_down() {
     let said = node_weir_says(&nodes[0], &["partition", "list", "--unavailable", "--at-min-isr"], 2);
     assert!(said.contains("cannot be used with"), "{said}");
 
+    stdout(&nodes[0].weir(&["broker", "delete", "3", "--force", "--dry-run"]));
     let (health, _) = failed(&nodes[0], &["cluster", "health"]);
     assert!(health.contains("3 is down") && health.contains("1 unavailable (such as alone-0)"), "{health}");
     let brokers = weir_json(&nodes[0].bootstrap(), &["broker", "list"]);

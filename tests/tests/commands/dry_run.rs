@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use tests::command::{Arguments, weir, weir_command};
+use tests::command::{Arguments, weir, weir_command, weir_json};
 use tests::kafka::CommandOutput;
 use tests::process::{Node, free_port, runtimes};
 use tests::secured::Secured;
@@ -68,12 +68,16 @@ fn topics_groups_and_settings_are_unchanged() {
          configuration rollback => configuration history
          configuration delete c => configuration list
          controller delete 1
+         broker delete 1
+         cluster features set share.version=0 => cluster features list
          storage format -t id --set log.dirs=new => storage describe --set log.dirs=new
          storage format -t id --set log.dirs=new
          security init keys => security certificate keys ann --dry-run
          security init keys",
     );
     assert!(!node.dir.path().join("keys/ann.pem").exists());
+    run("cluster maintenance 1 --for 1h --dry-run").out();
+    assert_eq!(weir_json(&node.bootstrap(), "cluster balancer")["maintenance"], serde_json::json!([]));
 }
 
 #[test]

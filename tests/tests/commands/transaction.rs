@@ -349,7 +349,8 @@ fn ids_stay_text_and_mistakes_are_explained() {
     let table = cli.run("transaction list").out();
     assert!(table.contains(r#"a\n\u{1b}[2J"é$(x)  Empty"#), "{table}");
     cli.assert_fails("transaction list --state open", "expected one of Ongoing");
-    cli.assert_fails("transaction list --open-for soon", "not a valid duration");
+    let invalid = cli.run("transaction list --open-for soon");
+    assert!(invalid.code == 2 && invalid.err.contains("not a valid duration"), "{invalid:?}");
     cli.assert_fails("transaction describe ", "is empty");
     cli.assert_fails("transaction find-hanging -t missing", "`weir topic list`");
     cli.assert_fails("transaction abort -t t -p 9 --start-offset 0", "has no partition 9");

@@ -3,7 +3,7 @@
 use admin::client::Client;
 use admin::groups::describe::Described;
 use admin::groups::{self, GroupType, listed};
-use admin::ownership::{self, Ownership};
+use admin::ownership;
 use admin::permissions::{self, Operation};
 
 use crate::cli::GroupCommand;
@@ -56,10 +56,9 @@ async fn list(client: &Client, types: &[String], states: &[String]) -> Result<Ou
 
 async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
     let mut output = Output::new(&["group", "deleted"]);
-    let ownership = ownership::read(client, &[]).await?;
     for name in names {
         let result = match client.is_dry_run {
-            true => check_deletion(client, &ownership, name).await.and_then(|group| check_empty(&group)),
+            true => check_deletion(client, name).await.and_then(|group| check_empty(&group)),
             false => groups::delete(client, name).await.map_err(String::from),
         };
         match result {
@@ -74,8 +73,8 @@ async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
 }
 
 /// For a dry run, because the requests that delete a group or its offsets cannot be validated.
-async fn check_deletion(client: &Client, ownership: &Ownership, name: &str) -> Result<Described, String> {
-    ownership.check_group(name)?;
+async fn check_deletion(client: &Client, name: &str) -> Result<Described, String> {
+    ownership::read(client, &[]).await?.check_group(name)?;
     let group = groups::describe::describe(client, name).await?.ok_or_else(|| groups::not_found(name))?;
     permissions::check_group(client, name, Operation::Delete).await?;
     Ok(group)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use admin::client::{Client, check_code, to_message, topic_and_partitions};
 use admin::groups::describe::describe;
 use admin::groups::{GroupType, share_offsets};
-use admin::ownership::{self, check_group_change};
+use admin::ownership::check_group_change;
 use admin::permissions::{self, Operation};
 use protocol::Str;
 use protocol::messages::OffsetDeleteRequest;
@@ -28,7 +28,7 @@ pub(super) async fn run(client: &Client, name: &str, topics: &[String]) -> Resul
 }
 
 async fn check(client: &Client, name: &str, topics: &[String]) -> Result<(), String> {
-    let group = super::check_deletion(client, &ownership::read(client, &[]).await?, name).await?;
+    let group = super::check_deletion(client, name).await?;
     for text in topics {
         let (topic, _) = topic_and_partitions(text)?;
         permissions::check_topic(client, &topic, Operation::Read).await?;
