@@ -57,6 +57,10 @@ pub(super) async fn run(
     let source = connect_source(client, &args.from).await?;
     let partitions = cut_over(client, &mirror, &args.topics).await?;
     let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    if client.is_dry_run {
+        let there = offsets(&source, &partitions).await?;
+        return Ok(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO));
+    }
     // The rollback needs the write permission that the cutover denied.
     let fenced = fence::take_away(&source, &topics).await?;
     let done = roll_back(client, &deadline, &args, &source, &mirror, &partitions, &topics).await;
