@@ -2,7 +2,7 @@
 
 use protocol::config::{Endpoint, parse_voters};
 
-use super::setup::{PROTOCOL_MAP, Setup};
+use super::setup::{PROTOCOL_MAP, Setup, read_text};
 
 const ADVERTISED: &str = "advertised.listeners";
 const CONTROLLER_PORT: u16 = 9093;
@@ -62,7 +62,9 @@ fn add_controller_listener(setup: &mut Setup<'_>) {
 /// Like Kafka, advertises the container's host name for a listener without a host. A single node without
 /// `advertised.listeners` advertises `localhost` instead.
 fn advertise_host_name(setup: &mut Setup<'_>) {
-    let Some(host_name) = setup.variable("HOSTNAME") else { return };
+    // Not every container runtime sets the variable.
+    let of_kernel = || read_text(&setup.path("/proc/sys/kernel/hostname"), "the host name").ok();
+    let Some(host_name) = setup.variable("HOSTNAME").map(str::to_owned).or_else(of_kernel) else { return };
     let mut endpoints = setup.endpoints(ADVERTISED);
     let named = |it: &Endpoint| match it.host.is_empty() {
         true => format!("{}://{host_name}:{}", it.name, it.port),
@@ -71,8 +73,8 @@ fn advertise_host_name(setup: &mut Setup<'_>) {
     if setup.value(ADVERTISED).is_none() && !super::is_alone(&setup.settings.values) {
         endpoints = setup.endpoints("listeners");
         // The voters have the addresses of a static quorum.
-        let (of_controller, is_static) =
-            (setup.controller_listeners(), setup.value("controller.quorum.voters").is_some());
+        let is_static = setup.value("controller.quorum.voters").is_some();
+        let of_controller = setup.controller_listeners();
         endpoints.retain(|it| !is_static || !of_controller.contains(&it.name));
     }
     if endpoints.iter().any(|it| it.host.is_empty()) {

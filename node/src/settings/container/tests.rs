@@ -93,6 +93,9 @@ fn listeners_follow_the_advertised_ones_and_include_the_controller() {
 fn a_listener_without_a_host_is_advertised_with_the_host_name() {
     let explicit = read("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092").unwrap();
     assert_eq!(explicit.values["advertised.listeners"], "PLAINTEXT://box:9092");
+    let without_variable = Container::with(&[("proc/sys/kernel/hostname", "own\n")])
+        .read("HOSTNAME= KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092");
+    assert_eq!(without_variable.unwrap().values["advertised.listeners"], "PLAINTEXT://own:9092");
     let of_cluster =
         read(&format!("{THREE_VOTERS} KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:7001")).unwrap();
     assert_eq!(of_cluster.values["advertised.listeners"], "PLAINTEXT://box:9092");
