@@ -16,7 +16,7 @@ javascript npm @aws-sdk/client-kinesis@3.1186.0 aws-msk-iam-sasl-signer-js@1.0.3
 sdk maven software.amazon.awssdk:kinesis:2.59.7 $slf4j
 iam maven software.amazon.msk:aws-msk-iam-auth:2.4.0 org.apache.kafka:kafka-clients:4.4.0 $slf4j"
 long="$short
-moto pip moto[server]==5.2.7
+dynamodb maven com.amazonaws:DynamoDBLocal:2.6.1
 pyarrow pip pyarrow==21.0.0
 kcl maven software.amazon.kinesis:amazon-kinesis-client:3.5.1 org.slf4j:slf4j-simple:2.0.17
 kpl maven software.amazon.kinesis:amazon-kinesis-producer:1.1.1 org.slf4j:slf4j-simple:2.0.17

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import threading
+from collections.abc import Iterator
 
 from botocore.exceptions import ClientError
 from cluster import Cluster, Test
@@ -24,12 +25,22 @@ def java_env(cluster):
 
 
 @contextlib.contextmanager
-def kcl(cluster, stream, mode, workers):
+def dynamodb_local() -> Iterator[dict[str, str]]:
+    """Yields the environment of its clients."""
     port = next(ports)
-    env = java_env(cluster) | {"AWS_ENDPOINT_URL_DYNAMODB": f"http://127.0.0.1:{port}"}
-    with Process("moto", [CLIENTS / "moto/bin/moto_server", "-H", "127.0.0.1", "-p", port]) as dynamodb:
-        dynamodb.wait_for("its port", lambda: is_listening(port))
-        with Process("kcl", java("kcl", "Kcl.java", stream.name, mode, workers), env) as process:
+    libraries = CLIENTS / "dynamodb/libs"
+    command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", f"-Dsqlite4java.library.path={libraries}",
+               "-cp", libraries / "*", "com.amazonaws.services.dynamodbv2.local.main.ServerRunner",
+               "-sharedDb", "-disableTelemetry", "-dbPath", new_directory("leases"), "-port", port]
+    with Process("dynamodb", command) as server:
+        server.wait_for("its port", lambda: is_listening(port), timeout_s=LIBRARY_TIMEOUT_S)
+        yield {"AWS_ENDPOINT_URL_DYNAMODB": f"http://127.0.0.1:{port}"}
+
+
+@contextlib.contextmanager
+def kcl(cluster, stream, mode, workers):
+    with dynamodb_local() as leases:
+        with Process("kcl", java("kcl", "Kcl.java", stream.name, mode, workers), java_env(cluster) | leases) as process:
             yield process
 
 
@@ -58,7 +69,7 @@ class Kcl(Test):
                 self.assertEqual(stream.wait_until_active()["OpenShardCount"], count)
                 writer.wait_for_progress()
                 cluster.start([leader])
-        writer.check(data(stream.read_all()), leader_changes=2 * len(changes))
+        writer.check(data(stream.read_all()))
         reader.wait_for("all records", lambda: not writer.missing(reader.lines()), timeout_s=LIBRARY_TIMEOUT_S)
         writer.check(reader.lines(), repeats=True)
 
@@ -67,6 +78,27 @@ class Kcl(Test):
 
     def test_fan_out_loses_and_reorders_nothing(self):
         self.read_through_reshards_and_failures("fan-out")
+
+    def test_a_worker_continues_at_the_checkpoints_of_a_killed_leader(self) -> None:
+        cluster = self.enterContext(Cluster())
+        stream = Stream.create(cluster.client("kinesis"), 4)
+        writer = NumberedWriter(stream)
+        env = cluster.env() | self.enterContext(dynamodb_local())
+        command = java("kcl", "Kcl.java", stream.name, "polling", 1)
+        writer.write()
+        oldest = writer.missing([])
+        leader = self.enterContext(Process("leader", command, env))
+        leader.wait_for("all shards", lambda: not writer.missing(leader.lines()), timeout_s=LIBRARY_TIMEOUT_S)
+        with repeating(writer.write, 0.5):
+            survivor = self.enterContext(Process("survivor", command, env))
+            survivor.wait_for("a lease", survivor.lines, timeout_s=LIBRARY_TIMEOUT_S)
+            leader.stop()
+            stream.split()
+            writer.wait_for_progress()
+        survivor.wait_for("all records", lambda: not writer.missing(leader.lines() + survivor.lines()),
+                          timeout_s=LIBRARY_TIMEOUT_S)
+        writer.check(leader.lines() + survivor.lines(), repeats=True)
+        self.assertFalse(oldest.intersection(survivor.lines()))
 
 
 class Kpl(Test):

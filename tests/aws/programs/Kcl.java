@@ -55,7 +55,7 @@ public class Kcl implements ShardRecordProcessor {
 
     public static void main(String[] args) {
         for (int i = 0; i < Integer.parseInt(args[2]); i++) {
-            new Thread(worker(args[0], args[1].equals("polling"), "worker-" + i)).start();
+            new Thread(worker(args[0], args[1].equals("polling"), ProcessHandle.current().pid() + "-" + i)).start();
         }
     }
 }
