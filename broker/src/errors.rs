@@ -63,7 +63,7 @@ impl Coded for AppendError {
             AppendError::Leader(error) => error.code(),
             // A retry cannot succeed, so the producer gets an error that it does not retry.
             AppendError::Mirrored { .. } | AppendError::IdlePartition => ErrorCode::PolicyViolation,
-            AppendError::ClosedShard => ErrorCode::FencedLeaderEpoch,
+            AppendError::ClosedShard { .. } => ErrorCode::FencedLeaderEpoch,
             AppendError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             AppendError::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::Log(error) => error.code(),

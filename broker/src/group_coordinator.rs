@@ -1,6 +1,7 @@
 //! The group coordinator: its settings for the runtime, and the functions that only groups need.
 
 mod error;
+pub mod protection;
 mod share_calls;
 
 use std::collections::BTreeSet;

@@ -10,6 +10,7 @@
 
 mod backlog;
 mod counts;
+mod pace;
 mod progress;
 mod replicas;
 mod shares;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use coordinator::{GroupMeasure, TopicPartition};
 use host::Mutex;
+use metadata::ownership::delivery_of_group;
 use protocol::{Str, bounds};
 use wire::client::{ClientSecurity, TimeoutGrowth};
 
@@ -28,6 +30,7 @@ use crate::replication::local_logs::LocalLogs;
 use crate::share_partitions::SharePartitions;
 use backlog::{Backlog, Reader};
 use counts::Counts;
+use pace::Pace;
 pub use progress::Verdict;
 use progress::{Progress, Sample};
 pub(crate) use replicas::high_watermarks;
@@ -45,6 +48,7 @@ pub struct PartitionLag {
     why_unknown: &'static str,
     /// `weir.share.delivery.delay.ms`
     delay_ms: i64,
+    pace: Pace,
     /// None if unknown.
     pub offsets: Option<Offsets>,
     /// None if the log could not be read.
@@ -254,17 +258,23 @@ impl GroupLag {
 
     /// Records the groups' positions and computes verdicts. With `is_all`, drops the entries that were not seen.
     fn judge(&self, lags: &mut Lags, is_all: bool) {
+        let readers = self.logs.replicas.holds.readers(&self.logs.metadata.current());
+        let deliveries: BTreeMap<&str, _> =
+            readers.iter().map(|it| (it.delivery.name.as_str(), it)).collect();
         let mut memory = self.memory.lock();
         let now_ms = lags.now_ms;
         let mut seen = BTreeMap::new();
         for group in &mut lags.groups {
             let mut before = memory.groups.remove(&group.id).unwrap_or_default();
             let mut after = BTreeMap::new();
+            let delivery = delivery_of_group(&group.id).and_then(|name| deliveries.get(name));
             for lag in &mut group.partitions {
+                lag.pace = delivery.map_or(Pace::OfMembers, |it| Pace::of_delivery(it, &lag.partition.0));
                 let mut progress = before.remove(&lag.partition).unwrap_or_default().progress;
                 if let Some(sample) = lag.sample(now_ms) {
                     progress.note(&sample);
                 }
+                progress.note_batch(lag, now_ms);
                 lag.progress = progress;
                 lag.verdict = progress::judge(lag, group.members, now_ms);
                 let backlog =

@@ -77,8 +77,10 @@ pub fn denial(code: ErrorCode) -> Option<Str> {
 }
 
 /// The topic of the schema registry, and the client id with which brokers use it.
-pub const SCHEMAS_TOPIC: &str = "_schemas";
+pub const SCHEMAS_TOPIC: &str = metadata::ownership::SCHEMAS_TOPIC;
 pub const REGISTRY_CLIENT_ID: &str = "weir-registry";
+/// The client id with which the AWS listener acts for its users.
+pub const AWS_CLIENT_ID: &str = "weir-aws";
 /// The client id of deliveries, which quotas can name.
 pub const DELIVERY_CLIENT_ID: &str = "weir-delivery";
 

@@ -193,6 +193,11 @@ impl ProducerState {
         Ok(Verdict::Append)
     }
 
+    /// Whether the log already has this batch.
+    pub fn is_duplicate(&self, batch: &BatchHeader) -> bool {
+        matches!(self.decide(batch), Ok(Verdict::Duplicate { .. }))
+    }
+
     fn check_sequence(id: i64, producer: &Producer, batch: &BatchHeader) -> Result<(), ProducerError> {
         let last = producer.last_sequence();
         let found = batch.base_sequence;

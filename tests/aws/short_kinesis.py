@@ -137,13 +137,30 @@ class Records(ClusterTest):
         self.assertEqual(data(stream.read("AT_SEQUENCE_NUMBER", StartingSequenceNumber=second)), [b"b", b"c"])
         self.assertEqual(data(stream.read("AFTER_SEQUENCE_NUMBER", StartingSequenceNumber=second)), [b"c"])
         self.assertEqual(data(stream.read("AT_TIMESTAMP", Timestamp=1)), [b"a", b"b", b"c"])
-        self.assertEqual(stream.read("AT_TIMESTAMP", Timestamp=time.time() + 2), [])
+        self.assertEqual(stream.read("AT_TIMESTAMP", Timestamp=time.time() + 1), [])
+        self.assertEqual(stream.read_from(f'"{stream.iterator()}"')[0], stream.read())
         first = self.kinesis.get_records(ShardIterator=stream.iterator(), Limit=1)
         self.assertEqual(data(first["Records"]), [b"a"])
         self.assertAlmostEqual(first["Records"][0]["ApproximateArrivalTimestamp"].timestamp(), time.time(), delta=300)
         rest, last = stream.read_from(first["NextShardIterator"])
         self.assertEqual(data(rest), [b"b", b"c"])
         self.assert_has(last, MillisBehindLatest=0, ChildShards=None)
+
+    def test_arguments_that_aws_rejects_are_rejected(self) -> None:
+        stream = Stream.create(self.kinesis, 2)
+        record = {"PartitionKey": "k", "Data": b""}
+        of_aws = f"2{1700000000:09x}0{5:016x}00{1700000000:09x}{0:08x}2"
+        for number in *stream.put(b"a"), "0", str(int(of_aws, 16)):
+            self.kinesis.put_record(StreamName=stream.name, SequenceNumberForOrdering=number, **record)
+        impossible = [of_aws[:at] + "8" + of_aws[at + 1:] for at in (0, 11, 29, 38, 46)]
+        future = {"ShardId": shard_id(0), "ShardIteratorType": "AT_TIMESTAMP", "Timestamp": time.time() + 120}
+        for name, request in [
+            *(("put_record", record | {"SequenceNumberForOrdering": str(int(it, 16))}) for it in impossible),
+            *(("add_tags_to_stream", {"Tags": it}) for it in ({"a;": "b"}, {"a": "b,c"}, {"a": "b\n"})),
+            ("get_shard_iterator", future),
+            ("merge_shards", {"ShardToMerge": shard_id(1), "AdjacentShardToMerge": shard_id(0)}),
+        ]:
+            self.assert_error("InvalidArgumentException", getattr(self.kinesis, name), StreamARN=stream.arn, **request)
 
     def test_a_record_of_1_mib_and_a_request_of_10_mib_succeed(self):
         stream = Stream.create(self.kinesis)

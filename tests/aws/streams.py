@@ -156,19 +156,15 @@ class NumberedWriter:
     def missing(self, values):
         return {f"{key}:{number}" for key, count in self.counts.items() for number in range(count)} - set(values)
 
-    def check(self, values, repeats=False, leader_changes=0):
-        """With `repeats`, the reader may have returned to a checkpoint.
-
-        At each of the `leader_changes`, the node may have repeated the put that was in progress.
-        """
+    def check(self, values, repeats=False):
+        """With `repeats`, the reader may have returned to a checkpoint."""
         values = [it.decode() if isinstance(it, bytes) else it for it in values]
         assert not self.missing(values), f"lost records: {sorted(self.missing(values))[:20]}"
-        expected, repeated = collections.Counter(), collections.Counter()
+        expected = collections.Counter()
         for value in values:
             key, number = value.split(":")
             assert int(number) <= expected[key], f"{value} came before {key}:{expected[key]}"
             if int(number) == expected[key]:
                 expected[key] += 1
-            elif not repeats and value not in self.retried:
-                repeated[key] += 1
-                assert int(number) == expected[key] - 1 and repeated[key] <= leader_changes, f"{value} came twice"
+            else:
+                assert repeats or value in self.retried, f"{value} came twice"

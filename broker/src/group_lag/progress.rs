@@ -1,6 +1,6 @@
 //! Compares a group's consumption rate with the produce rate, and derives a verdict.
 
-use super::PartitionLag;
+use super::{Pace, PartitionLag};
 
 /// A younger backlog is normal, because groups commit only periodically.
 const LATE_MS: i64 = 60_000;
@@ -103,6 +103,8 @@ pub struct Progress {
     /// The peak drain times of the current and the previous period.
     peaks: (f64, f64),
     peak_period: i64,
+    /// Set while a delivery is on time.
+    batch_ends_in_ms: Option<i64>,
 }
 
 impl Progress {
@@ -137,6 +139,16 @@ impl Progress {
         self.note_peak(now_ms, lag);
     }
 
+    /// The rates of a delivery say nothing between two batches.
+    pub(super) fn note_batch(&mut self, lag: &PartitionLag, now_ms: i64) {
+        self.batch_ends_in_ms = match (lag.pace, lag.age_ms(now_ms)) {
+            (Pace::Batches(wait_ms), Some(age_ms)) if age_ms < wait_ms + LATE_MS => {
+                Some((wait_ms - age_ms).max(0))
+            }
+            _ => None,
+        };
+    }
+
     fn note_peak(&mut self, now_ms: i64, lag: i64) {
         let period = now_ms / PEAK_MS;
         if period != self.peak_period {
@@ -166,6 +178,9 @@ impl Progress {
         if lag == 0 {
             return Some(Drain::Seconds(0.0));
         }
+        if let Some(ms) = self.batch_ends_in_ms {
+            return Some(Drain::Seconds(ms as f64 / 1000.0));
+        }
         let (consumed, produced) = self.record_rates()?;
         // The average rate of a stopped group never reaches 0.
         if self.stopped_for_ms >= LATE_MS {
@@ -189,6 +204,9 @@ impl Progress {
 }
 
 pub(super) fn judge(lag: &PartitionLag, members: usize, now_ms: i64) -> Verdict {
+    if lag.pace == Pace::OnRequest {
+        return Verdict::Fine;
+    }
     let (Some(offsets), Some(committed)) = (lag.offsets, lag.committed()) else { return Verdict::Unknown };
     if committed > offsets.high_watermark.0 {
         return Verdict::OutOfRange;
@@ -205,7 +223,8 @@ pub(super) fn judge(lag: &PartitionLag, members: usize, now_ms: i64) -> Verdict 
     if expires_in_ms < LOST_SOON_MS && expires_before_due {
         return Verdict::LosingData;
     }
-    if age_ms < LATE_MS {
+    let late_ms = lag.pace.wait_ms() + LATE_MS;
+    if age_ms < late_ms {
         return Verdict::Fine;
     }
     let drain = lag.progress.drain(backlog.records);
@@ -213,10 +232,10 @@ pub(super) fn judge(lag: &PartitionLag, members: usize, now_ms: i64) -> Verdict 
     if expires_in_ms < LOST_SOON_MS && drain_ms > expires_in_ms as f64 {
         return Verdict::LosingData;
     }
-    if members == 0 {
+    if members == 0 && lag.pace == Pace::OfMembers {
         return Verdict::Stopped;
     }
-    let is_unmoved = now_ms - lag.progress.unmoved_since_ms >= LATE_MS;
+    let is_unmoved = now_ms - lag.progress.unmoved_since_ms >= late_ms;
     match drain {
         _ if is_unmoved && unread.offset >= offsets.last_stable.0 && backlog.obstacle.is_empty() => {
             Verdict::Blocked
@@ -290,6 +309,19 @@ mod tests {
         };
         lag.verdict = judge(&lag, members, now_ms);
         lag
+    }
+
+    #[test]
+    fn a_delivery_is_late_only_after_its_interval() {
+        let now_ms = BEGIN_MS + 600_000;
+        let waiting = |pace| PartitionLag { pace, ..after_ten_minutes(0, 100, 0, 0, None) };
+        assert_eq!(judge(&waiting(Pace::Batches(300_000)), 0, now_ms), Verdict::Stalled);
+        assert_eq!(judge(&waiting(Pace::OnRequest), 0, now_ms), Verdict::Fine);
+        let on_time = waiting(Pace::Batches(900_000));
+        assert_eq!(judge(&on_time, 0, now_ms), Verdict::Fine);
+        let mut progress = on_time.progress;
+        progress.note_batch(&on_time, now_ms);
+        assert_eq!(progress.drain(1), Some(Drain::Seconds(300.0)));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted};
+use crate::group_coordinator::{GroupError, accepted, protection};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -27,6 +27,9 @@ pub async fn handle(
     let names = request.subscribed_topic_names.iter().flatten();
     if names.into_iter().any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Reply::Now(refused(ErrorCode::TopicAuthorizationFailed));
+    }
+    if let Err(refusal) = protection::check_use(&broker.metadata.current(), &group) {
+        return Reply::Now(refused(refusal));
     }
     if let Err(error) = broker.groups.check_restored_for(request.member_epoch) {
         return Reply::Now(refused(error));

@@ -9,6 +9,7 @@ use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
 use crate::coordinators::response_of;
+use crate::group_coordinator::protection;
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = cx.version;
@@ -46,6 +47,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
     let admission = is_new.then(|| broker.mirrors.admission(&group)).flatten();
     let submit = move || {
         check_join(&join.request, broker.groups.config())?;
+        protection::check_use(&broker.metadata.current(), &group).map_err(|it| it.code)?;
         broker.groups.check_restored()?;
         broker.groups.submit(&group, |ticket| GroupOperation::Join(join, ticket))
     };

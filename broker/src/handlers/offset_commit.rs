@@ -15,6 +15,7 @@ use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
 use crate::coordinators::response_of;
+use crate::group_coordinator::protection;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -23,6 +24,9 @@ pub async fn handle(
 ) -> Reply<OffsetCommitResponse> {
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(refused(&request, ErrorCode::GroupAuthorizationFailed));
+    }
+    if let Err(refusal) = protection::check_commit(&broker.metadata.current(), &request) {
+        return Reply::Now(refused(&request, refusal.code));
     }
     let (commit, draft) = prepare(&broker, &cx, &request, cx.version >= 10);
     if commit.offsets.is_empty() {

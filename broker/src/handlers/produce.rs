@@ -377,6 +377,10 @@ fn failed(broker: &Broker, partition: &Partition, error: &AppendError) -> Partit
         partition.log_failed(&broker.log_dirs, &error.to_string());
     }
     let mut response = refused(partition.id.partition, code);
+    if let AppendError::ClosedShard { leader_epoch } = error {
+        response.current_leader.leader_id = broker.config.node_id;
+        response.current_leader.leader_epoch = *leader_epoch;
+    }
     let reports_log_start = matches!(
         error,
         AppendError::NotEnoughReplicas { .. } | AppendError::Log(storage::AppendError::Producer(_))

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted};
+use crate::group_coordinator::{GroupError, accepted, protection};
 use crate::mirrors::OffsetKind;
 
 pub async fn handle(
@@ -45,6 +45,7 @@ fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) ->
     if topics.any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
+    protection::check_use(&broker.metadata.current(), &request.group_id)?;
     broker.groups.check_restored_for(request.member_epoch)?;
     Ok(check_share_heartbeat(request)?)
 }

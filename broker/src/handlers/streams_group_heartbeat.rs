@@ -11,7 +11,7 @@ use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted};
+use crate::group_coordinator::{GroupError, accepted, protection};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -44,6 +44,7 @@ fn check(
 ) -> Result<StreamsHeartbeat, GroupError> {
     let access = broker.groups.check_streams_access(cx, Operation::Read, &request.group_id);
     access.map_err(|code| broker.groups.explain_refusal(STREAMS_VERSION, code))?;
+    protection::check_use(&broker.metadata.current(), &request.group_id)?;
     broker.groups.check_restored_for(request.member_epoch)?;
     if check_streams_topics(&request)?
         .iter()

@@ -21,6 +21,7 @@ use super::offset_commit::{prepare, refused};
 use crate::broker::Broker;
 use crate::coordinators::{PendingResponse, locate, response_of};
 use crate::errors::Coded;
+use crate::group_coordinator::protection;
 
 /// From this version on, the request itself adds the partition to the transaction (KIP-890).
 const ADDS_PARTITION_VERSION: i16 = 5;
@@ -67,6 +68,8 @@ async fn submit(
 ) -> Result<PendingResponse<Result<Vec<ErrorCode>, ErrorCode>>, ErrorCode> {
     let (group, adds) = (commit.group.clone(), commit.version >= ADDS_PARTITION_VERSION);
     check_group_id(&group)?;
+    protection::check_transaction(&broker.metadata.current(), &group, transactional_id)
+        .map_err(|it| it.code)?;
     locate(&broker.metadata.current(), InternalTopic::ConsumerOffsets, &group)
         .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let partition = broker.groups.partition(&group)?;

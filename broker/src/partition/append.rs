@@ -27,7 +27,7 @@ pub enum AppendError {
     #[error("the log ends at offset {}, not at the expected offset {}", .end.0, .expected.0)]
     UnexpectedOffset { expected: Offset, end: Offset },
     #[error("the shard is not open in this partition")]
-    ClosedShard,
+    ClosedShard { leader_epoch: i32 },
     #[error(
         "no shard of the Kinesis stream uses this partition: write to another, or add shards with UpdateShardCount"
     )]
@@ -47,7 +47,7 @@ impl AppendError {
             AppendError::Log(error) => error.is_failure(),
             AppendError::Flush(error) => !host::is_transient(error),
             AppendError::Leader(_) | AppendError::NotEnoughReplicas { .. } => false,
-            AppendError::ClosedShard | AppendError::IdlePartition => false,
+            AppendError::ClosedShard { .. } | AppendError::IdlePartition => false,
             AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. } | AppendError::Disk(_) => {
                 false
             }
@@ -73,9 +73,9 @@ pub struct AppendRequest {
 }
 
 /// A marker passes every gate, because its transaction must end.
-fn check_gate(gate: Gate, request: &AppendRequest) -> Result<(), AppendError> {
+fn check_gate(gate: Gate, leader_epoch: i32, request: &AppendRequest) -> Result<(), AppendError> {
     match request.stream_shard {
-        Some(shard) if gate != Gate::Open(shard) => Err(AppendError::ClosedShard),
+        Some(shard) if gate != Gate::Open(shard) => Err(AppendError::ClosedShard { leader_epoch }),
         None if gate == Gate::Idle && !request.batch.header.is_control() => Err(AppendError::IdlePartition),
         _ => Ok(()),
     }
@@ -92,8 +92,11 @@ impl State {
         self.check_leader(request.leader_epoch)?;
         self.check_copy_accepts(log, &request.batch.header)?;
         let stream = self.settings().and_then(|settings| settings.stream.as_deref());
-        if stream.is_some() || request.stream_shard.is_some() {
-            check_gate(Gate::of(stream, index), request)?;
+        // A repeated batch gets its offset although its shard has closed. It would otherwise go to a child too.
+        if (stream.is_some() || request.stream_shard.is_some())
+            && !log.producers().is_duplicate(&request.batch.header)
+        {
+            check_gate(Gate::of(stream, index), self.membership.leader_epoch, request)?;
         }
         let in_sync = self.membership.isr.len();
         let wanted = self.membership.min_isr(request.settings.min_insync_replicas);
@@ -167,6 +170,7 @@ impl Partition {
         if !appended.duplicate {
             self.metrics.messages_in.inc_by(records);
             self.metrics.bytes_in.inc_by(bytes);
+            state.traffic.produced_bytes += bytes;
             state.unreadable_bytes += bytes;
         }
         state.durability.wants_flush |= appended.rolled;

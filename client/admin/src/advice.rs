@@ -10,6 +10,7 @@ pub fn next_step(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::InvalidConfig => {
             "`weir config describe --all` shows the config names and their current values"
         }
+        ErrorCode::TopicDeletionDisabled => "the brokers have delete.topic.enable=false",
         ErrorCode::GroupIdNotFound => "`weir group list` shows the groups that exist",
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic => {
             "stop the group's members first; `weir group describe --members` shows them"

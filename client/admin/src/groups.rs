@@ -21,6 +21,7 @@ use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::client::Client;
 use crate::error::check_about;
+use crate::ownership::check_group_change;
 use crate::{AdminError, ErrorKind, each_broker};
 
 const OFFSETS_TOPIC: InternalTopic = InternalTopic::ConsumerOffsets;
@@ -210,8 +211,7 @@ pub async fn delete(client: &Client, name: &str) -> Result<(), AdminError> {
     let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
     let code_of = |response: &DeleteGroupsResponse| response.results.first().map_or(0, |r| r.error_code);
     let response = client.cluster.call_coordinator(&group, &request, code_of).await?;
-    let resource = format!("group {name}");
-    check_about(&resource, &format!("{resource} was not deleted"), code_of(&response), None)
+    check_group_change(name, &format!("group {name} was not deleted"), code_of(&response))
 }
 
 pub fn not_found(name: &str) -> AdminError {

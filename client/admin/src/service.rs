@@ -1,4 +1,4 @@
-//! Calls about access keys, streams and configurations. Any broker serves them.
+//! Calls about access keys, streams, owners and configurations. Any broker serves them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::access_keys::AccessKey;
 use crate::configurations::{Catalog, Plan, RevisionId};
-use crate::streams::StoredShards;
+use crate::ownership::Ownership;
+use crate::streams::{StoredShards, StreamSummary};
 use crate::{AdminError, Call, Client, ErrorKind};
 
 crate::calls! {
@@ -18,6 +19,8 @@ crate::calls! {
     pub CreateKey { user: String, given: Option<(String, String)> } -> Result<(String, String), Refusal>;
     pub DeleteKey { id: String } -> Result<(), Refusal>;
     pub Shards { topic: String, known_version: i64 } -> Result<StoredShards, Refusal>;
+    pub ListStreams { name: Option<String> } -> Result<Vec<StreamSummary>, Refusal>;
+    pub ReadOwnership { topics: Vec<String> } -> Result<Ownership, Refusal>;
     pub ListConfigurations -> Result<Catalog, Refusal>;
     /// Returns the file.
     pub ReadRevision(RevisionId) -> Result<Vec<u8>, Refusal>;
@@ -32,10 +35,24 @@ crate::calls! {
     pub RestoreDefault { name: String, value: String } -> Result<(), Refusal>;
     /// Stops the broker with an error, so that its supervisor starts it again.
     pub Reboot -> Result<(), Refusal>;
+    /// None if this broker serves no schema registry.
+    pub FindRegistry -> Result<Option<RegistryPort>, Refusal>;
 }
 
+/// Where the schema registry of a broker listens.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct RegistryPort {
+    pub address: std::net::SocketAddr,
+    pub is_tls: bool,
+}
+
+/// The changes that a broker can check without making them.
+const VALIDATED: [&str; 4] =
+    [CreateKey::NAME, DeleteKey::NAME, StoreRevision::NAME, DeleteConfiguration::NAME];
+
 /// Only these calls are repeated after a lost response.
-const READS: [&str; 4] = [ListKeys::NAME, Shards::NAME, ListConfigurations::NAME, ReadRevision::NAME];
+const READS: &[&str] =
+    &[ListKeys::NAME, ListStreams::NAME, Shards::NAME, ListConfigurations::NAME, ReadRevision::NAME];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
@@ -57,7 +74,12 @@ pub fn reply<C: Call<Refusal = Refusal>>(_: &C, reply: C::Reply) -> Bytes {
 }
 
 pub async fn send<C: Call<Refusal = Refusal>>(client: &Client, call: &C) -> Result<C::Reply, AdminError> {
-    reply_in(call, &client.cluster.call_any(&request(call), READS.contains(&C::NAME)).await?)
+    let mut request = request(call);
+    if client.is_dry_run && VALIDATED.contains(&C::NAME) {
+        // An earlier release refuses an unknown call, but would ignore an unknown field and make the change.
+        request.service_call = [&br#"{"Validate":"#[..], &request.service_call, b"}"].concat().into();
+    }
+    reply_in(call, &client.cluster.call_any(&request, READS.contains(&C::NAME)).await?)
 }
 
 /// For a caller that selects the broker. [`reply_in`] reads the response.

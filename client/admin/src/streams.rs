@@ -3,6 +3,7 @@
 //! **Invariant:** the shards that are not closed cover each hash once, and no two of them have the same partition.
 
 pub mod aggregate;
+mod listing;
 mod reshard;
 mod sequence;
 
@@ -17,6 +18,7 @@ use protocol::Str;
 use serde::{Deserialize, Serialize};
 use wire::client::Cluster;
 
+pub use self::listing::{FanOutConsumer, StreamSummary, describe, list};
 use self::reshard::Planned;
 pub use self::sequence::Position;
 use crate::service::{self, Shards, reply_in};

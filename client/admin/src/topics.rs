@@ -25,7 +25,7 @@ pub async fn create(
     replicas: i16,
     configs: &[(&str, &str)],
 ) -> Result<CreatableTopicResult, AdminError> {
-    create_or_validate(client, name, (partitions, replicas), configs, false).await
+    create_or_validate(client, name, (partitions, replicas), configs, client.is_dry_run).await
 }
 
 /// With `validate_only`, the controller only checks that it would create the topic.
@@ -80,6 +80,7 @@ pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), Ad
     let topic = CreatePartitionsTopic { name: Str::from(name), count: partitions, ..Default::default() };
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic { assignments: None, ..topic }],
+        validate_only: client.is_dry_run,
         timeout_ms: client.timeout_ms(),
         ..Default::default()
     };
@@ -97,10 +98,20 @@ pub async fn delete(
     client: &Client,
     names: &[String],
 ) -> Result<Vec<(Str, Result<(), AdminError>)>, AdminError> {
+    delete_or_force(client, names, false).await
+}
+
+/// With `force`, it also deletes the topics of Weir's services.
+pub async fn delete_or_force(
+    client: &Client,
+    names: &[String],
+    force: bool,
+) -> Result<Vec<(Str, Result<(), AdminError>)>, AdminError> {
     let state =
         |name: &String| DeleteTopicState { name: Some(Str::from(name.as_str())), ..Default::default() };
     let request = DeleteTopicsRequest {
         topics: names.iter().map(state).collect(),
+        force,
         topic_names: names.iter().map(|n| Str::from(n.as_str())).collect(),
         timeout_ms: client.timeout_ms(),
         ..Default::default()

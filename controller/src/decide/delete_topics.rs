@@ -7,7 +7,7 @@ use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use protocol::{ErrorCode, Str, Uuid};
 
-use super::{Allowance, Context, Decision, Refusal, configs, producer_ids};
+use super::{Allowance, Context, Decision, Refusal, configs, ownership, producer_ids};
 
 /// The metadata remembers this number of deletions. Brokers note them in the bucket within seconds.
 const DELETIONS_MAX: usize = 10_000;
@@ -32,7 +32,8 @@ pub fn delete_topics(
     access: &TopicAccess<'_>,
     allowance: &mut Allowance,
 ) -> Result<Decision<DeleteTopicsResponse>, Refusal> {
-    let (mut records, mut deleted) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut deleted = Vec::new();
     let mut responses = Vec::new();
     let mut times: BTreeMap<Named, usize> = BTreeMap::new();
     for named in names_of(request) {
@@ -65,7 +66,9 @@ pub fn delete_topics(
         };
         let is_twice = topic.is_some_and(|topic| by_id.contains(&topic.id));
         let partitions = topic.map_or(0, |topic| topic.partitions.len());
+        let protected = topic.filter(|_| !request.force);
         let outcome = check(&named, times, topic.map(|t| &*t.name), is_twice, access)
+            .and_then(|()| protected.map_or(Ok(()), |it| ownership::check_deletion(context.image, &it.name)))
             .and_then(|()| allowance.take(partitions));
         if outcome.is_ok() {
             records.push(Record::from(RemoveTopicRecord { topic_id: id, ..Default::default() }));

@@ -14,6 +14,7 @@
 mod acls;
 mod allowance;
 mod alter_partition;
+mod balancer;
 mod bootstrap;
 mod brokers;
 mod catalog;
@@ -26,6 +27,7 @@ mod directories;
 mod documents;
 mod elections;
 mod group_configs;
+mod ownership;
 mod partition_change;
 mod partitions;
 mod producer_ids;
@@ -44,6 +46,7 @@ mod tests;
 pub use acls::{create_acls, delete_acls};
 pub use allowance::Allowance;
 pub use alter_partition::alter_partition;
+pub use balancer::balancer_step;
 pub use bootstrap::{bootstrap_records, register_controller, unregister_controller};
 pub use brokers::{
     BrokerState, Contact, HeartbeatFacts, controlled_shutdown_reached, fence_broker, heartbeat,
@@ -96,6 +99,10 @@ pub struct Broken {
     pub trusts_unclean: bool,
     /// A leader of another epoch may change the ISR.
     pub ignores_epochs: bool,
+    /// A move of the balancer drops the old replica before the new one is in sync.
+    pub drops_replicas_early: bool,
+    /// The balancer still owns a move that an operator has replaced.
+    pub keeps_balancer_notes: bool,
 }
 
 /// The input of a decision.

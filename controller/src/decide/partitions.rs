@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata::Record;
+use metadata::ownership::Owner;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -43,6 +44,10 @@ pub fn create_partitions(
         };
         let grown = grown.and_then(|new| allowance.take(new.len()).map(|()| new));
         let (error_code, error_message) = code_and_message(&grown);
+        if let (Ok(_), Some(assignments)) = (&grown, &topic.assignments) {
+            let new = (0..topic.count).rev().take(assignments.len()).map(|index| (index, true));
+            records.extend(super::balancer::mark_explicit(context, &topic.name, new));
+        }
         records.extend(grown.unwrap_or_default());
         results.push(CreatePartitionsTopicResult { name: topic.name.clone(), error_code, error_message });
     }
@@ -73,6 +78,13 @@ pub(super) fn grow(
         );
         return Err(Refusal::new(ErrorCode::PolicyViolation, message));
     }
+    if let Some(owner @ (Owner::Registry | Owner::Delivery(_))) =
+        Owner::of_topic(context.image, &request.name)
+    {
+        let message =
+            format!("The number of partitions of {} cannot change: {owner} depends on it.", request.name);
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+    }
     if request.count == present {
         return invalid(format!("Topic already has {present} partition(s)."));
     }
@@ -84,7 +96,7 @@ pub(super) fn grow(
         ));
     }
     let additional = usize::try_from(request.count - present).expect("it is positive");
-    let factor = topic.partitions.values().next().map_or(0, |p| p.replicas.len());
+    let factor = topic.partitions.values().next().map_or(0, |p| p.replicas.len() - p.removing.len());
     let assignments = match &request.assignments {
         Some(assignments) if assignments.len() != additional => {
             let message = format!(

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use protocol::config::{self, Configs, Definition, Value};
 
 use crate::configs::{ConfigResource, Values};
+use crate::ownership::{Requirement, Requirements};
 use crate::{Configs as DynamicConfigs, Image};
 
 /// Kafka's `ConfigSource` codes, plus one that is specific to Weir.
@@ -133,6 +134,7 @@ pub struct TopicConfigs<'a> {
     own: Option<&'a Arc<Values>>,
     layers: [Option<&'a Arc<Values>>; 2],
     server: &'a Configs,
+    requirements: Requirements,
 }
 
 impl<'a> TopicConfigs<'a> {
@@ -142,6 +144,7 @@ impl<'a> TopicConfigs<'a> {
             own: values(ConfigResource::topic(topic)),
             layers: [values(ConfigResource::broker(node_id)), values(ConfigResource::cluster_default())],
             server,
+            requirements: Requirement::of_topic(image, topic),
         }
     }
 
@@ -157,6 +160,27 @@ impl<'a> TopicConfigs<'a> {
         if let Some(value) = own.and_then(|text| config::topic().get(name)?.parse(text).ok()) {
             return value;
         }
+        self.required(name).unwrap_or_else(|| self.inherited(name))
+    }
+
+    /// The value that a service needs instead of the brokers' default.
+    pub(crate) fn required(&self, name: &str) -> Option<Value> {
+        if self.requirements.is_empty() {
+            return None;
+        }
+        let inherited = self.inherited(name);
+        if name == "segment.bytes" {
+            // A log rejects a batch that is larger than a segment.
+            let batch = self.value("max.message.bytes");
+            return matches!((&batch, inherited), (Value::Int(a), Value::Int(b)) if *a > b).then_some(batch);
+        }
+        config::topic()
+            .get(name)?
+            .parse(&Requirement::unmet(self.requirements, name, &inherited)?.value())
+            .ok()
+    }
+
+    fn inherited(&self, name: &str) -> Value {
         for values in self.layers.iter().flatten() {
             for synonym in config::topic_synonyms(name) {
                 let text = values.get(synonym.name);

@@ -145,7 +145,9 @@ impl Describer<'_> {
         }
         let values = TopicConfigs::new(self.node.image, self.node.server, self.node.id, topic);
         let one = |definition: &Definition| {
-            let server_name = config::topic_synonyms(definition.name).first();
+            let server_name = config::topic_synonyms(definition.name)
+                .first()
+                .filter(|_| values.required(definition.name).is_none());
             let below = server_name.map(|synonym| self.layers.of(synonym.name)).unwrap_or_default();
             self.entry(definition, values.value(definition.name), own, Source::Topic, below)
         };

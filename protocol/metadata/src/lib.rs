@@ -4,6 +4,7 @@
 //! however they are batched, and equal images give equal query results. All maps are ordered.
 
 pub mod acls;
+pub mod balancer;
 pub mod chunked;
 pub mod client_metrics;
 pub mod cluster;
@@ -17,6 +18,7 @@ pub mod documents;
 pub mod features;
 mod image;
 pub mod mirrors;
+pub mod ownership;
 mod partition;
 mod quorum_status;
 pub mod quotas;

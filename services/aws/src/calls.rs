@@ -1,5 +1,7 @@
 //! Serves the calls of `admin::service`, which reach every broker through the Kafka protocol.
 
+mod ownership;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use wire::{BoxFuture, Context, Operation, Principal, Resource};
 use crate::error::{Kind, Result};
 use crate::store::{Document, Store, set};
 use crate::user::User;
-use crate::{configurations, keys};
+use crate::{configurations, keys, kinesis};
 
 const CALL_BYTES_MAX: usize = 256 << 10;
 /// For the documents of a restore.
@@ -28,6 +30,8 @@ enum Received {
     CreateKey(service::CreateKey),
     DeleteKey(service::DeleteKey),
     Shards(service::Shards),
+    ListStreams(service::ListStreams),
+    ReadOwnership(service::ReadOwnership),
     ListConfigurations,
     ReadRevision(service::ReadRevision),
     StoreRevision(service::StoreRevision),
@@ -36,6 +40,9 @@ enum Received {
     Restore(service::Restore),
     RestoreDefault(service::RestoreDefault),
     Reboot,
+    FindRegistry,
+    /// Checks a change without making it.
+    Validate(Box<Received>),
 }
 
 impl Store {
@@ -46,10 +53,22 @@ impl Store {
     async fn respond(self: Arc<Self>, cx: Context, call: Bytes) -> Bytes {
         let (principal, address, listener) =
             (Principal::clone(&cx.principal), cx.client_ip(), cx.listener().name.to_string());
-        let mut user = User { store: self, principal, address, listener, operation: String::new() };
+        let mut user = User {
+            store: self,
+            principal,
+            address,
+            listener,
+            operation: String::new(),
+            only_validates: false,
+        };
         let fits = call.len() <= CALL_BYTES_MAX
             || call.len() <= ADMINISTRATOR_CALL_BYTES_MAX && user.may(Operation::Alter, Resource::CLUSTER);
-        let result = match fits.then(|| serde_json::from_slice(&call).ok()).flatten() {
+        let mut received = fits.then(|| serde_json::from_slice(&call).ok()).flatten();
+        if let Some(Received::Validate(change)) = received {
+            user.only_validates = true;
+            received = Some(*change).filter(can_be_validated);
+        }
+        let result = match received {
             None => Kind::Invalid.fail("the call is too large, or this release does not know it"),
             Some(Received::CreateKey(_) | Received::Restore(_))
                 if security::delivery_author(&cx, false, 0).is_by_token =>
@@ -65,18 +84,27 @@ impl Store {
     }
 }
 
+fn can_be_validated(call: &Received) -> bool {
+    use Received::{CreateKey, DeleteConfiguration, DeleteKey, StoreRevision};
+    matches!(call, CreateKey(_) | DeleteKey(_) | StoreRevision(_) | DeleteConfiguration(_))
+}
+
 fn name_of(call: &Received) -> &'static str {
     match call {
         Received::ListKeys => "ListAccessKeys",
         Received::CreateKey(_) => "CreateAccessKey",
         Received::DeleteKey(_) => "DeleteAccessKey",
         Received::Shards(_) => "ListShards",
+        Received::ListStreams(_) => "ListStreams",
+        Received::ReadOwnership(_) => "ReadOwnership",
         Received::ListConfigurations | Received::ReadRevision(_) => "DescribeConfiguration",
         Received::StoreRevision(_) => "UpdateConfiguration",
         Received::DeleteConfiguration(_) => "DeleteConfiguration",
         Received::ApplyRevision(_) => "UpdateClusterConfiguration",
         Received::Restore(_) | Received::RestoreDefault(_) => "RestoreServiceState",
         Received::Reboot => "RebootBroker",
+        Received::FindRegistry => "FindRegistry",
+        Received::Validate(change) => name_of(change),
     }
 }
 
@@ -90,6 +118,8 @@ async fn serve(user: &User, call: Received) -> Result<Bytes> {
         Received::CreateKey(call) => reply(call, keys::create(user, &call.user, call.given.clone()).await?),
         Received::DeleteKey(call) => keys::delete(user, &call.id).await.map(|()| reply(call, ()))?,
         Received::Shards(call) => reply(call, shards(user, &call.topic, call.known_version)?),
+        Received::ListStreams(call) => reply(call, kinesis::summaries(user, call.name.as_deref())),
+        Received::ReadOwnership(call) => reply(call, ownership::read(user, &call.topics)),
         Received::ListConfigurations => reply(&service::ListConfigurations, configurations::catalog(user)?),
         Received::ReadRevision(call) => {
             user.check_cluster(Operation::DescribeConfigs)?;
@@ -116,6 +146,8 @@ async fn serve(user: &User, call: Received) -> Result<Bytes> {
             user.update(json!({name: value}), &mut |_| Ok(transaction.clone())).await?;
             reply(call, ())
         }
+        Received::FindRegistry => reply(&service::FindRegistry, user.store.registry_port.get().copied()),
+        Received::Validate(_) => unreachable!("`respond` has unwrapped it"),
         Received::Reboot => {
             user.check_cluster(Operation::Alter)?;
             user.audit(json!({"broker": user.store.node_id}));

@@ -13,12 +13,12 @@ pub(crate) mod usual_put;
 use serde_json::Value;
 use wire::{Operation, Resource};
 
-pub(crate) use self::streams::create_topic;
+pub(crate) use self::streams::{create_topic, summaries};
 pub(crate) use self::subscription::{SUBSCRIPTION_LIFETIME, Subscriptions};
 use crate::error::{Kind, Result, unknown_operation};
 use crate::input::Input;
 use crate::request::{Api, Reply, Request, resource_in};
-use crate::streams::Stream;
+use crate::streams::{Stream, is_hidden, not_found};
 use crate::tags::{self, TagChange};
 
 /// AWS allows 128 characters, and so does CreateStream. An existing topic may have a longer name.
@@ -131,11 +131,15 @@ async fn stream_of(request: &Request, permission: Operation) -> Result<Stream> {
     find(request, name_in(request, None)?, permission, None).await
 }
 
+fn known(request: &Request, name: &str) -> Result<Stream> {
+    if is_hidden(&request.image(), name) { Err(not_found(name)) } else { request.streams.known(name) }
+}
+
 /// With `shard`, the stream has that shard.
 async fn find(request: &Request, name: &str, permission: Operation, shard: Option<i32>) -> Result<Stream> {
     request.user.check(permission, Resource::topic(name))?;
     let look = || {
-        let stream = request.streams.known(name)?;
+        let stream = known(request, name)?;
         shard.map(|number| stream.shard(number)).transpose()?;
         Ok(stream)
     };

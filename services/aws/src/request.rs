@@ -8,8 +8,11 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use gateway::Links;
 use metadata::Image;
+use metadata::ownership::Owner;
 use percent_encoding::percent_decode_str;
+use protocol::ErrorCode;
 use serde_json::{Value, json};
+use wire::{Operation, Resource};
 
 use crate::error::{Kind, Result};
 use crate::input::Input;
@@ -116,8 +119,28 @@ impl Request {
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
-        let results = Box::pin(admin::topics::delete(&self.client()?, &[name.to_owned()])).await?;
-        Ok(results.into_iter().try_for_each(|(_, result)| result)?)
+        // During an upgrade, the controller lets this listener delete buffers.
+        if let Some(owner) = Owner::of_topic(&self.image(), name) {
+            self.user.check(Operation::Describe, Resource::topic(name))?;
+            return Kind::InUse.fail(owner.topic_refusal(name, "topic delete"));
+        }
+        self.send_deletion(name, false).await
+    }
+
+    /// For a topic that the API of this request has created. Only the user's ACLs can prevent it.
+    pub(crate) async fn delete_own_topic(&self, name: &str) -> Result<()> {
+        self.send_deletion(name, true).await
+    }
+
+    async fn send_deletion(&self, name: &str, force: bool) -> Result<()> {
+        let results =
+            Box::pin(admin::topics::delete_or_force(&self.client()?, &[name.to_owned()], force)).await?;
+        match results.into_iter().try_for_each(|(_, result)| result) {
+            Err(error) if error.code() == Some(ErrorCode::TopicDeletionDisabled) => {
+                Kind::Invalid.fail(error.full_message())
+            }
+            result => Ok(result?),
+        }
     }
 
     pub(crate) fn segments(&self) -> Vec<Cow<'_, str>> {

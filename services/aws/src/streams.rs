@@ -1,6 +1,8 @@
 //! Finds streams in the metadata, and writes and reads their shards at the leaders.
 
 mod leaders;
+mod outcome;
+mod producers;
 mod put;
 mod read;
 
@@ -11,12 +13,14 @@ use admin::streams::{Shard, ShardMap, shard_id};
 use host::{Host, Mutex};
 use metadata::config_layers::TopicConfigs;
 use metadata::documents::{DocumentKind, Transaction};
+use metadata::ownership::Owner;
 use metadata::{Image, Topic};
 use prometheus::IntGauge;
-use protocol::{InternalTopic, Uuid};
+use protocol::Uuid;
 use web::Budget;
 
 use self::leaders::Leaders;
+use self::producers::Producers;
 pub(crate) use self::put::{NewRecord, OVERHEAD_BYTES};
 pub(crate) use self::read::{Cursor, Limits, Page, Start};
 use crate::error::{ApiError, Kind, Result};
@@ -36,7 +40,12 @@ pub(crate) struct Stream {
 
 /// The topics of coordinators and of the schema registry are not streams.
 pub(crate) fn is_internal(name: &str) -> bool {
-    InternalTopic::of(name).is_some() || name == security::SCHEMAS_TOPIC
+    Owner::of_topic_name(name).is_some()
+}
+
+/// Whether the Kinesis API leaves a topic out. The buffer of Firehose is a stream only for the puts of Firehose.
+pub(crate) fn is_hidden(image: &Image, name: &str) -> bool {
+    is_internal(name) || Owner::of_topic(image, name).is_some()
 }
 
 pub(crate) fn not_found(name: &str) -> ApiError {
@@ -59,8 +68,8 @@ impl Stream {
             .filter(|_| !is_internal(name))
             .cloned()
             .ok_or_else(|| not_found(name))?;
-        let (document, partitions) =
-            (Document::read(image, DocumentKind::Stream, name), topic.partition_count());
+        let document = Document::read(image, DocumentKind::Stream, name);
+        let partitions = topic.partition_count();
         let map = match known(topic.id)
             .filter(|map| (map.version, map.partitions()) == (document.version, partitions))
         {
@@ -100,6 +109,12 @@ impl Stream {
             .unwrap_or(-1)
     }
 
+    /// None if records do not expire by time.
+    pub(crate) fn retention_ms(&self, store: &Store) -> Option<i64> {
+        Some(self.config(store, "retention.ms"))
+            .filter(|ms| *ms >= 0 && self.has_cleanup_policy(store, "delete"))
+    }
+
     pub(crate) fn has_cleanup_policy(&self, store: &Store, policy: &str) -> bool {
         TopicConfigs::new(&store.image(), &store.server, store.node_id, self.name())
             .value("cleanup.policy")
@@ -126,6 +141,7 @@ pub(crate) struct Streams {
     store: Arc<Store>,
     maps: Mutex<BTreeMap<Uuid, Arc<ShardMap>>>,
     pub(crate) leaders: Leaders,
+    producers: Producers,
     pub(crate) responses: Budget,
     pub(crate) subscriptions: Subscriptions,
 }
@@ -142,6 +158,7 @@ impl Streams {
             store: Arc::clone(store),
             maps: Mutex::default(),
             leaders: Leaders::new(config),
+            producers: Producers::default(),
             responses: Budget::new(memory_bytes),
             subscriptions: Subscriptions::new(memory_bytes, subscriptions),
         }

@@ -13,6 +13,7 @@ use crate::store::Document;
 
 const TAGS_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
+const SIGNS: &str = "_.:/=+-@%";
 /// For the resource of the document itself.
 pub(crate) const OWN: &str = "tag.";
 
@@ -33,7 +34,12 @@ impl TagChange {
         };
         let read = |pair: Input<'_>| {
             tags.check_length(pair.name.chars().count(), &(1..=KEY_CHARS_MAX))?;
-            Ok((pair.name.to_owned(), Some(pair.optional_text(0..=256)?.to_owned())))
+            let value = pair.optional_text(0..=256)?;
+            if !pair.name.chars().chain(value.chars()).all(is_legal) {
+                return Kind::Invalid
+                    .fail(format!("A tag can contain only letters, digits, spaces and {SIGNS}"));
+            }
+            Ok((pair.name.to_owned(), Some(value.to_owned())))
         };
         check_count(pairs.len())?;
         pairs.into_iter().map(read).collect::<Result<_>>().map(TagChange)
@@ -62,6 +68,10 @@ impl TagChange {
         };
         request.user.update(json!({"resource": resource, "tags": self.0}), decide).await
     }
+}
+
+fn is_legal(c: char) -> bool {
+    !c.is_control() && (c.is_alphanumeric() || c.is_whitespace() || SIGNS.contains(c))
 }
 
 fn check_count(count: usize) -> Result<()> {

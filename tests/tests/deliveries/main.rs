@@ -8,6 +8,7 @@ mod failover;
 mod functions;
 mod import;
 mod node;
+mod protection;
 mod rejections;
 mod support;
 mod teams;

@@ -97,7 +97,8 @@ fn a_mirror_keeps_all_ids_and_a_rollback_returns_the_changes() {
     write_entry(&there, &schema_key("late", 1), &schema_value("late", 1, 41, r#""double""#));
     wait_for_subjects(&api, &json!(["late", "old", "winner"]));
 
-    mirror(&target, &source, "cutover old --still 0");
+    let notes = mirror(&target, &source, "cutover old --still 0").err;
+    assert!(notes.contains("weir.registry.compatibility.level"), "{notes}");
     assert_eq!(api.register("new", "AVRO", r#""float""#), 42);
     api.register(":.team:new", "JSON", "{}");
     api.put("/config/new", &json!({"compatibility": "NONE"})).ok();
@@ -133,6 +134,7 @@ fn the_commands_report_a_registry_that_is_not_moved() {
     let notes = |command: &str| mirror(&target, &source, command).err;
     assert!(notes("plan --topics orders").contains("add _schemas to the topics"));
     assert!(!notes("plan --topics .*").contains("schema registry"));
+    assert!(notes("plan --topics .*").contains("weir.registry.compatibility.level"));
 
     assert_eq!(api.register("own-value", "AVRO", r#""long""#), 1);
     assert!(notes("plan --topics .*").contains("has its own _schemas"));
@@ -143,7 +145,7 @@ fn the_commands_report_a_registry_that_is_not_moved() {
     assert!(notes("verify old").contains("has its own _schemas"));
     assert_eq!(api.get("/subjects").ok(), json!(["own-value"]));
 
-    weir(&here, "topic delete _schemas").out();
+    weir(&here, "topic delete _schemas --force").out();
     wait_for_subjects(&api, &json!(["orders-value"]));
     assert_eq!(api.get("/schemas/ids/1").ok()["schema"], r#""string""#);
     assert!(!notes("verify old").contains("schema registry"));
@@ -168,4 +170,34 @@ fn validation_settings_are_copied_only_to_a_cluster_with_a_registry() {
         assert_eq!(settings.map(|name| configs.contains(name)), [is_copied; 2], "{configs}");
         assert_eq!(target.log().contains("not copying the settings of schema validation"), !is_copied);
     }
+}
+
+#[test]
+fn an_import_reports_what_the_target_refuses_and_copies_the_rest() {
+    let (source, old) = support::start(&[]);
+    let (target, api) = support::start(&[]);
+    let write = |key: Value, value: Option<Value>| {
+        let value = value.map(|it| it.to_string().into_bytes());
+        records::write(&source.bootstrap(), SCHEMAS, key.to_string().as_bytes(), value.as_deref(), None);
+    };
+    let import = |options: &str| {
+        let urls = format!("http://127.0.0.1:{} --registry http://127.0.0.1:{}", old.port, api.port);
+        weir(&target.bootstrap(), &format!("schema import {urls}{options}"))
+    };
+    old.register("a", "AVRO", r#""int""#);
+    let config = json!({"compatibilityLevel": "FULL", "validateFields": true, "compatibilityPolicy": "LOGICAL",
+        "defaultRuleSet": {"enableAt": "LATER"}});
+    write(json!({"keytype": "CONFIG", "subject": "a", "magic": 0}), Some(config));
+    let key = json!({"keytype": "SCHEMA", "subject": "e", "version": 1, "magic": 1});
+    write(key.clone(), Some(json!({"id": 2, "schemaType": "PROTOBUF", "schema": "edition = \"2023\";"})));
+    let plan = import(" --dry-run");
+    assert!(
+        plan.code != 0 && plan.out.contains("cannot read its schema") && plan.err.contains("LOGICAL"),
+        "{plan:?}"
+    );
+
+    write(key, None);
+    let done = import("");
+    assert!(done.code == 0 && done.err.contains("defaultRuleSet in the config of a"), "{done:?}");
+    assert_eq!(api.get("/config/a").ok(), json!({"compatibilityLevel": "FULL", "validateFields": true}));
 }

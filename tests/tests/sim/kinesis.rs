@@ -6,11 +6,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use host::Host;
-use host::sim::DiskFaults;
+use host::sim::{CrashKind, DiskFaults};
 use node::aws_apis;
 use operations::BrokerServer;
+use protocol::ErrorCode;
+use protocol::batch::{BatchBuilder, BatchOptions};
+use protocol::ids::ProducerId;
+use protocol::messages::ProduceRequest;
+use protocol::messages::produce_request::PartitionProduceData;
 use serde_json::{Value, json};
 use tests::sim::{Broken, Cluster, Layout, seeds};
+use wire::client::{Node, Target};
 
 use crate::service_faults::inject_fault;
 
@@ -59,9 +65,9 @@ impl Client {
     }
 
     /// Returns the acknowledged numbers. Eight digits are valid base64.
-    async fn write(self, key: usize) -> Vec<u64> {
+    async fn write(self, key: usize, pause_ms_max: u64) -> Vec<u64> {
         let (mut acknowledged, mut number) = (Vec::new(), 0);
-        while self.continues_after(if number % 8 == 0 { 2000 } else { 2 }).await {
+        while self.continues_after(if number % 8 == 0 { pause_ms_max } else { 2 }).await {
             number += 1;
             let record = json!({"PartitionKey": key.to_string(), "Data": format!("{number:08}")});
             acknowledged.extend(self.attempt("PutRecord", record).await.map(|_| number));
@@ -69,10 +75,10 @@ impl Client {
         acknowledged
     }
 
-    async fn reshard(self) {
+    async fn reshard(self, pause_ms_max: u64) {
         let hash =
             |shard: &Value, end: &str| shard["HashKeyRange"][end].as_str().unwrap().parse::<u128>().unwrap();
-        while self.continues_after(1500).await {
+        while self.continues_after(pause_ms_max).await {
             let mut listed = self.call("ListShards", json!({"ShardFilter": {"Type": "AT_LATEST"}})).await;
             let open = listed["Shards"].as_array_mut().unwrap();
             open.sort_by_key(|shard| hash(shard, "StartingHashKey"));
@@ -85,7 +91,7 @@ impl Client {
             let (operation, arguments) = match kind {
                 0 if at > 0 => (
                     "MergeShards",
-                    json!({"ShardToMerge": id, "AdjacentShardToMerge": open[at - 1]["ShardId"]}),
+                    json!({"ShardToMerge": open[at - 1]["ShardId"], "AdjacentShardToMerge": id}),
                 ),
                 1 if open.len() < SHARDS_MAX => {
                     ("SplitShard", json!({"ShardToSplit": id, "NewStartingHashKey": middle.to_string()}))
@@ -164,7 +170,7 @@ fn run_for(cluster: &Cluster, served: &mut Vec<Weak<BrokerServer>>, millis: u64)
             if served.iter().all(|known| known.as_ptr() != Arc::as_ptr(&broker)) {
                 served.push(Arc::downgrade(&broker));
                 broker.host.clone().spawn("aws", async move {
-                    let store = aws_apis::attach(&broker, Arc::default());
+                    let store = aws_apis::attach(&broker, None, Arc::default());
                     aws_apis::listen(&broker, store, &broker.host, false).await.unwrap();
                 });
             }
@@ -197,6 +203,78 @@ fn start(seed: u64, has_default_times: bool) -> (Cluster, Vec<Weak<BrokerServer>
     (cluster, served, client)
 }
 
+fn assert_stored_once(seed: u64, acknowledged: &[u64], mut read: Vec<u64>) {
+    assert_eq!(BTreeSet::from_iter(&read).len(), read.len(), "seed {seed}: a put is stored twice");
+    read.retain(|number| acknowledged.binary_search(number).is_ok());
+    assert!(acknowledged.len() >= 10, "seed {seed}: too few records");
+    assert_eq!(read, acknowledged, "seed {seed}");
+}
+
+#[test]
+fn a_closed_shard_confirms_only_the_batches_that_it_has() {
+    let (cluster, _, client) = start(0, false);
+    let topic = Arc::clone(cluster.live_brokers()[&11].metadata.current().topics.by_name("s").unwrap());
+    let leader = topic.partition(0).unwrap().leader;
+    let (_, address) = cluster.addresses().into_iter().find(|(id, _)| *id == leader).unwrap();
+    let request = move |base_sequence| {
+        let options = BatchOptions {
+            producer_id: ProducerId(1 << 20),
+            producer_epoch: 0,
+            base_sequence,
+            ..Default::default()
+        };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(0, None, Some(&b"v"[..]), &[]);
+        let data =
+            PartitionProduceData { stream_shard: 0, ..PartitionProduceData::new(0, &builder.finish()) };
+        ProduceRequest::new(-1, 5000, [(topic.name.clone(), topic.id, vec![data])])
+    };
+    let check = async move {
+        client.call("PutRecord", json!({"PartitionKey": "k", "Data": "0000"})).await;
+        let node = Node::new(&client.host, Target::address(address.as_str()), Default::default());
+        node.call(&request(0)).await.unwrap();
+        client
+            .call("SplitShard", json!({"ShardToSplit": "shardId-000000000000", "NewStartingHashKey": "9"}))
+            .await;
+        for (sequence, expected) in [(0, (0, 1, -1)), (1, (ErrorCode::FencedLeaderEpoch.code(), -1, 0))] {
+            let it = node.call(&request(sequence)).await.unwrap().into_partitions().next().unwrap();
+            assert_eq!((it.error_code, it.base_offset, it.current_leader.leader_epoch), expected);
+        }
+    };
+    cluster.world.block_on(LIMIT, check).unwrap();
+}
+
+#[test]
+fn sim_puts_are_stored_once_in_six_rolling_restarts() {
+    for seed in seeds::selected(1) {
+        let (cluster, mut served, client) = start(seed, false);
+        let world = &cluster.world;
+        let host = world.host();
+        let writers: Vec<_> =
+            (0..KEYS).map(|key| host.spawn("writer", client.clone().write(key, 100))).collect();
+        let resharder = host.spawn("resharder", client.clone().reshard(1000));
+        for (id, machine) in cluster.brokers.iter().cycle().take(6) {
+            run_for(&cluster, &mut served, 2000);
+            let broker = cluster.live_brokers().remove(id).unwrap();
+            let stop = machine.host().spawn("stop", async move { broker.stop().await });
+            assert!(world.block_on(LIMIT, stop).unwrap().is_ok());
+            cluster.crash(*id, CrashKind::Process);
+            cluster.restart(*id);
+        }
+        client.is_stopped.store(true, Ordering::Relaxed);
+        run_for(&cluster, &mut served, 20_000);
+        let check = async move {
+            resharder.await.unwrap();
+            let mut reader = Reader::follow(client.clone()).await;
+            while !reader.poll(&client).await {}
+            for (writer, read) in writers.into_iter().zip(reader.numbers) {
+                assert_stored_once(seed, &writer.await.unwrap(), read);
+            }
+        };
+        world.block_on(LIMIT, check).unwrap();
+    }
+}
+
 #[test]
 fn a_reshard_ends_on_slow_disks() {
     let (cluster, _, client) = start(0, true);
@@ -216,13 +294,14 @@ fn a_reshard_ends_on_slow_disks() {
 }
 
 #[test]
-fn sim_reshards_under_faults_lose_and_reorder_no_record() {
+fn sim_reshards_under_faults_lose_repeat_and_reorder_no_record() {
     for seed in seeds::selected(6) {
         let (cluster, mut served, client) = start(seed, false);
         let (world, host) = (&cluster.world, cluster.world.host());
-        let writers: Vec<_> = (0..KEYS).map(|key| host.spawn("writer", client.clone().write(key))).collect();
+        let writers: Vec<_> =
+            (0..KEYS).map(|key| host.spawn("writer", client.clone().write(key, 2000))).collect();
         let (resharder, follower) = (
-            host.spawn("resharder", client.clone().reshard()),
+            host.spawn("resharder", client.clone().reshard(1500)),
             host.spawn("reader", Reader::follow(client.clone())),
         );
         for _ in 0..3 {
@@ -242,11 +321,8 @@ fn sim_reshards_under_faults_lose_and_reorder_no_record() {
             while !live.poll(&client).await || !late.poll(&client).await {}
             assert_eq!(live.numbers, late.numbers, "seed {seed}: the content of a shard has changed");
             assert!(late.finished.len() >= 3, "seed {seed}: too few reshards");
-            for (writer, mut read) in writers.into_iter().zip(late.numbers) {
-                let (acknowledged, mut seen) = (writer.await.unwrap(), BTreeSet::new());
-                read.retain(|number| acknowledged.binary_search(number).is_ok() && seen.insert(*number));
-                assert!(acknowledged.len() >= 10, "seed {seed}: too few records");
-                assert_eq!(read, acknowledged, "seed {seed}");
+            for (writer, read) in writers.into_iter().zip(late.numbers) {
+                assert_stored_once(seed, &writer.await.unwrap(), read);
             }
             let summary = client.call("DescribeStreamSummary", json!({})).await;
             assert_eq!(summary["StreamDescriptionSummary"]["StreamStatus"], "ACTIVE", "seed {seed}");

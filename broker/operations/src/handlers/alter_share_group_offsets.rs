@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_coordinator::{GroupError, accepted};
+use broker::group_coordinator::{GroupError, accepted, protection};
 use coordinator::{ShareOperation, ShareStateChange, StartOffsets, check_group_id};
 use metadata::Topics;
 use protocol::ErrorCode;
@@ -38,6 +38,7 @@ async fn alter(
     let group = &request.group_id;
     broker.groups.check_share_access(cx, Operation::Read, group)?;
     check_group_id(group)?;
+    protection::check_use(&broker.metadata.current(), group)?;
     let (image, mut offsets) = (broker.metadata.current(), StartOffsets::new());
     let mut topics: Vec<_> =
         request.topics.iter().map(|topic| check_topic(cx, &image.topics, topic, &mut offsets)).collect();

@@ -17,6 +17,7 @@ use broker::replication::deleted_files;
 use futures_util::{StreamExt, stream};
 use host::Instant;
 use metadata::Image;
+use metadata::ownership::Owner;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -39,7 +40,7 @@ pub async fn handle(
     let mut response = DeleteRecordsResponse::default();
     let mut waiting = Vec::new();
     for (at, (name, requested)) in by_partition(&request).into_iter().enumerate() {
-        let checked = check(&cx, &image, name);
+        let checked = check(&cx, &image, name, request.force);
         let mut partitions = Vec::with_capacity(requested.len());
         let (broker, image) = (&broker, &image);
         let deletions = stream::iter(requested).map(|(index, offset)| async move {
@@ -128,13 +129,14 @@ async fn followed(
     }
 }
 
-fn check(cx: &Context, image: &Image, topic: &str) -> Result<(), ErrorCode> {
+fn check(cx: &Context, image: &Image, topic: &str, force: bool) -> Result<(), ErrorCode> {
     if !cx.allowed(Operation::Delete, Resource::topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     match image.topics.by_name(topic) {
         None => Err(ErrorCode::UnknownTopicOrPartition),
         Some(_) if topic_view::is_internal(topic) => Err(ErrorCode::InvalidTopicException),
+        Some(_) if !force && Owner::of_topic(image, topic).is_some() => Err(ErrorCode::PolicyViolation),
         Some(_) => Ok(()),
     }
 }

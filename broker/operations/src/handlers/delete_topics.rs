@@ -6,18 +6,27 @@ use broker::Broker;
 use metadata::Image;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
-use protocol::{Decoder, ErrorCode, Str, Uuid};
+use protocol::{Decoder, ErrorCode, Message, Str, Uuid};
 use wire::{Body, Context, Reply};
 
 use crate::handlers::forwarding::{self, Forwarded};
 
 pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    if !broker.logs.configs(&broker.metadata.current()).is_on("delete.topic.enable") {
+    if !broker.logs.configs(&broker.metadata.current()).is_on("delete.topic.enable")
+        && !deletes_stream(&cx, &body)
+    {
         let disabled = ErrorCode::TopicDeletionDisabled;
         let error = if cx.version < 3 { ErrorCode::InvalidRequest } else { disabled };
         return forwarding::refused(&cx, body, refuse, error);
     }
     forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible })
+}
+
+/// `delete.topic.enable` does not apply to the topics that the AWS listener has created for streams.
+fn deletes_stream(cx: &Context, body: &Decoder) -> bool {
+    cx.relayed_by().is_some()
+        && cx.client_id.as_deref() == Some(security::AWS_CLIENT_ID)
+        && DeleteTopicsRequest::decode(&mut body.clone(), cx.version).is_ok_and(|request| request.force)
 }
 
 fn refuse(request: &DeleteTopicsRequest, error: ErrorCode, version: i16) -> DeleteTopicsResponse {

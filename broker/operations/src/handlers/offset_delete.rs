@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker::Broker;
 use broker::coordinators::response_of;
+use broker::group_coordinator::protection;
 use coordinator::{GroupOperation, TopicPartition, check_group_id};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
@@ -21,6 +22,9 @@ pub async fn handle(
         return Reply::Now(failed(ErrorCode::GroupAuthorizationFailed));
     }
     let image = broker.metadata.current();
+    if let Err(refusal) = protection::check_deletion(&image, &request.group_id) {
+        return Reply::Now(failed(refusal.code));
+    }
     let refusal = |topic: &OffsetDeleteRequestTopic, partition: i32| {
         if !cx.allowed(Operation::Read, Resource::topic(&topic.name)) {
             return Some(ErrorCode::TopicAuthorizationFailed);

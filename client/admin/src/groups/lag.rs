@@ -9,6 +9,7 @@ use super::not_found;
 use crate::AdminError;
 use crate::client::Client;
 use crate::error::check_about;
+use crate::ownership::delivery_of_group;
 use crate::words::format_duration;
 
 /// The verdict of a group without a problem.
@@ -115,15 +116,29 @@ pub fn explain(group: &ListedGroup) -> Option<String> {
 
 /// The partitions that have the verdict of the group. The members are not the cause if one stalls at an obstacle.
 fn causes(group: &ListedGroup) -> impl Iterator<Item = &PartitionLag> {
-    // The tasks of a delivery are not members of its group.
-    let stalled = if metadata::deliveries::is_group(&group.group_id) { "stopped" } else { "stalled" };
-    let is_explained = move |lag: &PartitionLag| lag.verdict == *stalled && !lag.obstacle.is_empty();
+    // Release 0.2 reports a stalled delivery as stopped.
+    let is_delivery = delivery_of_group(&group.group_id).is_some();
+    let is_explained = move |lag: &PartitionLag| {
+        !lag.obstacle.is_empty() && (lag.verdict == *"stalled" || is_delivery && lag.verdict == *"stopped")
+    };
     group.lags.iter().filter(move |lag| lag.verdict == group.verdict && !is_explained(lag))
 }
 
 /// The partition that the explanation of the verdict names.
 pub fn worst_partition(group: &ListedGroup) -> Option<&PartitionLag> {
     causes(group).max_by_key(|lag| lag.unread_for_ms)
+}
+
+/// A delivery has no members, and only its own commands change its offsets.
+fn explain_delivery(group: &ListedGroup, place: &str, age: &str) -> Option<String> {
+    let name = delivery_of_group(&group.group_id)?;
+    let problem = match group.verdict.as_str() {
+        "slow" => format!("is slower than the producers of {place}"),
+        "stalled" | "stopped" => format!("has not delivered records of {place} for {age}"),
+        "out-of-range" => format!("has an offset beyond the end of {place}"),
+        _ => return None,
+    };
+    Some(format!("the delivery {name} {problem}; `weir delivery describe {name}` shows its state"))
 }
 
 fn explain_verdict(group: &ListedGroup) -> Option<String> {
@@ -135,6 +150,9 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
     };
     let is_share = group.protocol_type == *"share";
     let age = format_duration(worst.unread_for_ms);
+    if let Some(text) = explain_delivery(group, &place, &age) {
+        return Some(text);
+    }
     Some(match group.verdict.as_str() {
         "slow" => format!(
             "{name} is slow: on {place} it consumes {:.0} records per second while producers write \
@@ -222,6 +240,15 @@ mod tests {
         let beyond = explain(&group("out-of-range", &[("out-of-range", 0)])).expect("something is wrong");
         assert!(beyond.contains("offset 100 of t-0, but that partition ends at 150"), "{beyond}");
         assert_eq!(explain(&group("fine", &[("fine", 10)])), None);
+    }
+
+    #[test]
+    fn the_advice_for_a_delivery_names_its_own_command() {
+        for verdict in ["slow", "stalled", "stopped", "out-of-range"] {
+            let delivery =
+                ListedGroup { group_id: "weir.delivery.d".into(), ..group(verdict, &[(verdict, 1)]) };
+            assert!(explain(&delivery).is_some_and(|text| text.contains("`weir delivery describe d`")));
+        }
     }
 
     #[test]

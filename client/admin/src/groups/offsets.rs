@@ -10,8 +10,8 @@ use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::AdminError;
 use crate::client::Client;
-use crate::error::check_about;
 use crate::offsets::Offsets;
+use crate::ownership::check_group_change;
 
 /// Every offset that a group has committed.
 pub async fn committed(client: &Client, name: &str) -> Result<Offsets, AdminError> {
@@ -27,8 +27,7 @@ pub async fn commit(
     topic_names: &BTreeMap<Uuid, Str>,
 ) -> Result<(), AdminError> {
     let code = send(client, &request(name, offsets, topic_names)).await?;
-    let group = format!("group {name}");
-    check_about(&group, &format!("cannot commit all offsets of {group}"), code.code(), None)
+    check_group_change(name, &format!("cannot commit all offsets of group {name}"), code.code())
 }
 
 /// Deletes the offsets in partitions of a topic to which the group is not subscribed. Returns the first error.
@@ -42,9 +41,9 @@ pub async fn delete(client: &Client, name: &str, topic: &str, partitions: &[i32]
         ..Default::default()
     };
     let response = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code).await?;
-    let (group, what) = (format!("group {name}"), format!("cannot delete the offsets of topic {topic}"));
+    let what = format!("cannot delete the offsets of topic {topic}");
     let codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-    [response.error_code].into_iter().chain(codes).try_for_each(|code| check_about(&group, &what, code, None))
+    [response.error_code].into_iter().chain(codes).try_for_each(|code| check_group_change(name, &what, code))
 }
 
 /// Offsets without leader epochs and metadata.

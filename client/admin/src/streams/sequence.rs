@@ -8,6 +8,8 @@ use super::{Shard, ShardMap};
 
 /// The largest prime that fits nine digits.
 pub(super) const TAG_MODULUS: u64 = (1 << 36) - 5;
+/// AWS still accepts the short numbers of its first years, such as 0.
+const OLDEST_LAYOUT_END: u128 = 1 << 124;
 const DIGITS: usize = 56;
 const DIGITS_PER_STEP: usize = 8;
 const STEP: u64 = 100_000_000;
@@ -37,6 +39,18 @@ impl Position {
     }
 }
 
+fn limbs_of(sequence_number: &str) -> Option<Limbs> {
+    let mut limbs = Limbs::default();
+    for digit in Some(sequence_number).filter(|it| it.len() == DIGITS)?.chars() {
+        let mut carry = u64::from(digit.to_digit(10)?);
+        for limb in limbs.iter_mut().rev() {
+            carry += u64::from(*limb) * 10;
+            (*limb, carry) = (carry as u32, carry >> 32);
+        }
+    }
+    Some(limbs)
+}
+
 impl ShardMap {
     fn limbs(&self, shard: i32, generation: i64, Position(position): Position) -> Limbs {
         let (shard, generation) = (u64::from(shard.unsigned_abs()), generation.unsigned_abs() % (1 << 36));
@@ -61,16 +75,20 @@ impl ShardMap {
         String::from_utf8(digits).expect("they are digits")
     }
 
+    /// Whether this stream, or one on AWS, can have issued the number. AWS has a time in the place of the tag.
+    pub fn is_possible_number(&self, sequence_number: &str, now_ms: i64) -> bool {
+        let Some(limbs) = limbs_of(sequence_number) else {
+            return sequence_number.parse::<u128>().is_ok_and(|it| it < OLDEST_LAYOUT_END);
+        };
+        let tag = u64::from(limbs[3] & 0xff) << 28 | u64::from(limbs[4]) >> 4;
+        let has_version = limbs[0] >> 24 == 2 && matches!(limbs[5] & 0xf, 1 | 2);
+        let has_negative_part = limbs[1] & 0x8000 != 0 || limbs[4] & 0x8 != 0;
+        has_version && !has_negative_part && (tag == self.tag || tag <= now_ms.unsigned_abs() / 1000)
+    }
+
     /// None for a number of another shard or stream.
     pub fn position_of(&self, shard: &Shard, sequence_number: &str) -> Option<Position> {
-        let mut limbs = Limbs::default();
-        for digit in Some(sequence_number).filter(|it| it.len() == DIGITS)?.chars() {
-            let mut carry = u64::from(digit.to_digit(10)?);
-            for limb in limbs.iter_mut().rev() {
-                carry += u64::from(*limb) * 10;
-                (*limb, carry) = (carry as u32, carry >> 32);
-            }
-        }
+        let limbs = limbs_of(sequence_number)?;
         let position =
             Position(u64::from(limbs[1]) << 48 | u64::from(limbs[2]) << 16 | u64::from(limbs[3]) >> 16);
         // A new stream has the generation 0 for a moment, until its map is stored.

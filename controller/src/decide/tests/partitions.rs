@@ -236,6 +236,20 @@ fn unclean_elections_happen_only_where_allowed() {
 }
 
 #[test]
+fn a_default_allows_no_unclean_election_in_the_topic_of_a_service() {
+    let mut world = World::without_elr().with_brokers(2);
+    world.create("t", &[&[1, 2]]);
+    world.create("_schemas", &[&[1, 2]]);
+    world.fence(2);
+    world.fence(1);
+    world.start(2);
+    assert_eq!(world.set_config(4, "", "unclean.leader.election.enable", "true"), 0);
+    let decision = elect_missing_leaders(&world.context());
+    world.apply(&decision.records);
+    assert_eq!(["t", "_schemas"].map(|topic| world.partition(topic, 0).leader), [2, -1]);
+}
+
+#[test]
 fn an_unclean_election_can_be_requested() {
     let mut world = World::without_elr().with_brokers(2);
     world.create("t", &[&[1, 2]]);

@@ -19,7 +19,7 @@ const OWNER: &str = "owner.";
 #[derive(PartialEq, Eq)]
 pub(super) struct Consumer {
     pub(super) name: String,
-    created_seconds: i64,
+    pub(super) created_seconds: i64,
 }
 
 pub(super) fn all(stream: &Stream) -> Vec<Consumer> {
@@ -89,7 +89,7 @@ pub(super) async fn find(request: &Request, permission: Operation) -> Result<(St
     request.user.check(permission, Resource::topic(name))?;
     let stream = request
         .streams
-        .find(&|| request.streams.known(name).and_then(|it| named(&it, id).map(|_| it)))
+        .find(&|| super::known(request, name).and_then(|it| named(&it, id).map(|_| it)))
         .await?;
     named(&stream, id).map(|consumer| (stream, consumer))
 }

@@ -24,9 +24,10 @@ pub(super) fn token(request: &Request, field: &str, content: &Value) -> String {
     STANDARD.encode(checksum(request, field, &text) + &text)
 }
 
+/// AWS accepts a token with the quotes that its command prints.
 fn content_of(request: &Request, field: &str, chars_max: usize, expired: &'static str) -> Result<Value> {
     let text = STANDARD
-        .decode(request.get(field).text(1..=chars_max)?)
+        .decode(request.get(field).text(1..=chars_max)?.trim().trim_matches('"'))
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok());
     let parts = text.as_ref().and_then(|text| text.split_at_checked(CHECKSUM_BYTES));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use admin::configs::{self, EntityKind};
-use metadata::Image;
 use metadata::documents::Fields;
+use metadata::{ConfigResource, Image};
 use serde_json::{Value, json};
 use wire::Operation;
 
@@ -49,9 +49,7 @@ pub(super) fn batch_bytes_for(record_kib: i64) -> String {
 }
 
 pub(super) fn retention_ms(request: &Request, stream: &Stream) -> i64 {
-    Some(stream.config(&request.user.store, "retention.ms"))
-        .filter(|ms| *ms >= 0 && stream.has_cleanup_policy(&request.user.store, "delete"))
-        .unwrap_or(i64::MAX)
+    stream.retention_ms(&request.user.store).unwrap_or(i64::MAX)
 }
 
 fn warm_throughput(document: &Document) -> Option<Value> {
@@ -142,6 +140,13 @@ pub(super) async fn change_config(request: &Request) -> Result<Value> {
             ("retention.ms", (hours * HOUR_MS).to_string())
         }
     };
-    configs::change(&request.client()?, EntityKind::Topic, stream.name(), &[(name, Some(&value))]).await?;
+    let mut changes = vec![(name, Some(value.as_str()))];
+    // A default of the brokers must not shorten the new period, also in a topic that CreateStream has not made.
+    let has_limit =
+        request.image().configs.value(&ConfigResource::topic(stream.name()), "retention.bytes").is_some();
+    if request.user.operation.starts_with("Increase") && !has_limit {
+        changes.push(("retention.bytes", Some("-1")));
+    }
+    configs::change(&request.client()?, EntityKind::Topic, stream.name(), &changes).await?;
     Ok(Value::Null)
 }

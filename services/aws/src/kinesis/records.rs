@@ -19,6 +19,8 @@ pub(super) const RECORDS_MAX: usize = 500;
 const PUT_BYTES_MAX: usize = 10 << 20;
 /// AWS returns up to 10 MiB. Smaller responses need less memory, and are no slower.
 const GET_BYTES_MAX: usize = 4 << 20;
+/// The clock of a client that starts at its own present time may be slightly ahead.
+const TIME_AHEAD_MS_MAX: i64 = 1000;
 
 pub(super) async fn put(mut request: Request) -> Result<Reply> {
     let (is_single, mut records) =
@@ -35,7 +37,10 @@ pub(super) async fn put(mut request: Request) -> Result<Reply> {
     }
     let stream = stream_of(&request, Operation::Write).await?;
     fit_to_stream(&request, &stream, &mut records)?;
-    request.get("SequenceNumberForOrdering").given().map(|it| it.digits(129)).transpose()?;
+    let previous = request.get("SequenceNumberForOrdering").given().map(|it| it.digits(129)).transpose()?;
+    if previous.is_some_and(|number| !stream.map.is_possible_number(number, request.now_ms())) {
+        return Kind::Invalid.fail("SequenceNumberForOrdering is not a sequence number of this stream");
+    }
     stop_dry_run(&request)?;
     request.arguments = Default::default();
     let mut receipts = request.streams.put(&request.user, stream, &records).await?;
@@ -112,7 +117,7 @@ pub(super) async fn seek(
     let start = match (kind, number.given()) {
         ("TRIM_HORIZON", None) => Start::Offset(0),
         ("LATEST", None) => Start::Latest,
-        ("AT_TIMESTAMP", None) if time.time_ms()? > request.now_ms() + sigv4::SKEW_MS => {
+        ("AT_TIMESTAMP", None) if time.time_ms()? > request.now_ms() + TIME_AHEAD_MS_MAX => {
             return Kind::Invalid.fail("The Timestamp is in the future");
         }
         ("AT_TIMESTAMP", None) => Start::Time(time.time_ms()?),

@@ -142,10 +142,12 @@ fn decide_hashes(request: &Request, stream: &Stream) -> Result<BTreeSet<u128>> {
             hashes.insert(hash);
         }
         "MergeShards" => {
-            let (a, b) = (open("ShardToMerge")?, open("AdjacentShardToMerge")?);
-            let bound = a.first_hash.max(b.first_hash);
-            if a.last_hash.min(b.last_hash).checked_add(1) != Some(bound) {
-                return Kind::Invalid.fail("The shards are not adjacent");
+            let lower = open("ShardToMerge")?;
+            let bound = open("AdjacentShardToMerge")?.first_hash;
+            if lower.last_hash.checked_add(1) != Some(bound) {
+                return Kind::Invalid.fail(
+                    "The shards are not adjacent, or ShardToMerge is not the one with the lower hashes",
+                );
             }
             hashes.remove(&bound);
         }

@@ -1,9 +1,12 @@
 //! Creates, describes, lists and deletes streams.
 
-use admin::streams::{FIRST_PLAN_FIELD, ShardMap};
+use std::collections::BTreeMap;
+
+use admin::streams::{FIRST_PLAN_FIELD, FanOutConsumer, ShardMap, StreamSummary};
 use admin::topics;
 use metadata::Image;
 use metadata::documents::{DocumentKind, has_shard_map};
+use metadata::ownership::{OF_STREAMS, STREAM_CREATED};
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
@@ -13,10 +16,10 @@ use crate::error::{Kind, Result};
 use crate::input::seconds;
 use crate::request::Request;
 use crate::store::{Document, set};
-use crate::streams::{Stream, is_internal};
+use crate::streams::{Stream, is_hidden, is_internal};
 use crate::tags::{self, TagChange};
+use crate::user::User;
 
-const CREATED: &str = "created";
 /// Weir has no limit for all streams together. Terraform adds to this number.
 const REPORTED_LIMIT: usize = 1_000_000;
 
@@ -27,15 +30,11 @@ pub(crate) async fn create_topic(
     partitions: i32,
     record_kib: i64,
 ) -> Result<Stream> {
-    let [retention, segment, batch] =
-        [(24 * HOUR_MS).to_string(), HOUR_MS.to_string(), properties::batch_bytes_for(record_kib)];
-    let configs = [
-        ("cleanup.policy", "delete"),
-        ("message.timestamp.type", "LogAppendTime"),
-        ("retention.ms", &retention),
-        ("segment.ms", &segment),
-        ("max.message.bytes", &batch),
-    ];
+    let mut values: BTreeMap<&str, String> =
+        OF_STREAMS.iter().map(|(name, it)| (*name, it.value())).collect();
+    values.insert("segment.ms", HOUR_MS.to_string());
+    values.insert("max.message.bytes", properties::batch_bytes_for(record_kib));
+    let configs: Vec<(&str, &str)> = values.iter().map(|(name, value)| (*name, value.as_str())).collect();
     if !request.image().features.has_weir_formats_2() {
         return Kind::Invalid
             .fail("First finish the upgrade with `weir cluster features set weir.version=2`");
@@ -49,7 +48,7 @@ pub(super) async fn create(request: &Request) -> Result<Value> {
         (request.get("StreamName").identifier(128)?, request.get("ShardCount"), request.now_ms());
     let mut fields = TagChange::adding(request.get("Tags"))?.fields(tags::OWN);
     fields.extend([
-        set(CREATED, now_ms),
+        set(STREAM_CREATED, now_ms),
         set(properties::MODE, count.given().map_or("ON_DEMAND", |_| "PROVISIONED")),
     ]);
     let fields = properties::decide(request, &Document::other(&Image::default(), name), fields)?;
@@ -78,7 +77,11 @@ pub(super) async fn delete(request: &Request) -> Result<Value> {
         return Kind::InUse
             .fail(format!("Stream {} has consumers; set EnforceConsumerDeletion", stream.name()));
     }
-    request.delete_topic(stream.name()).await.map(|()| Value::Null)
+    match stream.document.text(STREAM_CREATED) {
+        Some(_) => request.delete_own_topic(stream.name()).await?,
+        None => request.delete_topic(stream.name()).await?,
+    }
+    Ok(Value::Null)
 }
 
 fn summary(request: &Request, document: &Document) -> Value {
@@ -88,7 +91,7 @@ fn summary(request: &Request, document: &Document) -> Value {
         "StreamStatus": document.text(FIRST_PLAN_FIELD).map_or("ACTIVE", |_| "UPDATING"),
         "StreamModeDetails": {"StreamMode": properties::mode(document)},
         // KCL requires a time above 0, and a topic has none.
-        "StreamCreationTimestamp": seconds(document.json::<i64>(CREATED).max(1000)),
+        "StreamCreationTimestamp": seconds(document.json::<i64>(STREAM_CREATED).max(1000)),
     })
 }
 
@@ -111,7 +114,9 @@ pub(super) async fn describe(request: &Request) -> Result<Value> {
 /// Sorted.
 fn visible<'a>(request: &'a Request, image: &'a Image) -> impl Iterator<Item = &'a str> {
     let names = image.topics.names().keys().map(|name| name.as_str());
-    names.filter(|name| !is_internal(name) && request.user.may(Operation::Describe, Resource::topic(name)))
+    names.filter(|name| {
+        !is_hidden(image, name) && request.user.may(Operation::Describe, Resource::topic(name))
+    })
 }
 
 pub(super) fn list(request: &Request) -> Result<Value> {
@@ -138,4 +143,26 @@ pub(super) fn limits(request: &Request) -> Value {
         on_demand += usize::from(properties::mode(&stream.document) == "ON_DEMAND");
     }
     json!({"ShardLimit": REPORTED_LIMIT, "OpenShardCount": open, "OnDemandStreamCount": on_demand, "OnDemandStreamCountLimit": REPORTED_LIMIT})
+}
+
+/// For `admin::streams`. Without a name, these are the streams that have a document.
+pub(crate) fn summaries(user: &User, name: Option<&str>) -> Vec<StreamSummary> {
+    let image = user.store.image();
+    let mut names: Vec<&str> = match name {
+        Some(name) => vec![name],
+        None => DocumentKind::Stream.all(&image.configs).map(|(name, _)| name.as_str()).collect(),
+    };
+    names.retain(|name| !is_hidden(&image, name) && user.may(Operation::Describe, Resource::topic(name)));
+    let consumer =
+        |it: consumers::Consumer| FanOutConsumer { name: it.name, created_ms: it.created_seconds * 1000 };
+    let summary = |stream: Stream| StreamSummary {
+        name: stream.name().to_owned(),
+        mode: properties::mode(&stream.document).to_owned(),
+        is_resharding: stream.map.is_changing(),
+        open_shards: stream.map.current().len(),
+        retention_ms: stream.retention_ms(&user.store),
+        created_ms: stream.document.json(STREAM_CREATED),
+        consumers: consumers::all(&stream).into_iter().map(consumer).collect(),
+    };
+    names.into_iter().filter_map(|name| Stream::read(&image, name).ok()).map(summary).collect()
 }

@@ -31,7 +31,10 @@ async fn define_with(case: &Case, source: (&str, &str)) {
 }
 
 async fn deliver(case: &Case, committed_offset: i64) {
-    let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+    // Only the offsets of a restore are accepted, and they have metadata.
+    let committed_metadata = Some("{}".into());
+    let partitions =
+        vec![OffsetCommitRequestPartition { committed_offset, committed_metadata, ..Default::default() }];
     let (name, topic_id) = (TOPIC.into(), case.id.topic_id);
     let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions, ..Default::default() }];
     let request = &OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() };
