@@ -14,6 +14,7 @@ mod pass;
 mod source;
 mod workers;
 
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -43,6 +44,9 @@ const INLINE_BYTES_MAX: usize = 32 << 10;
 /// With a subject that depends on the schema, the second pass can find that the subject is not in memory yet.
 const PASSES_MAX: usize = 3;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Topics share these by the hash of their names.
+const REJECTION_LIMITERS: usize = 32;
+const REJECTIONS_PER_INTERVAL: u32 = 3;
 
 /// Why a batch is not appended.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +84,8 @@ pub struct Validator {
     catch_ups: Mutex<CatchUps>,
     workers: Workers,
     warnings: WarningLimiter,
+    /// By topic, so that one producer does not hide the rejections of all others.
+    rejections: Vec<WarningLimiter>,
 }
 
 /// Whether a batch gets another compression, and may be too large to do that on a thread that serves clients. The size
@@ -100,6 +106,9 @@ impl Validator {
             catch_ups: Mutex::default(),
             workers: Workers::new(host),
             warnings: WarningLimiter::new(host.clock(), 1, WARNING_INTERVAL),
+            rejections: (0..REJECTION_LIMITERS)
+                .map(|_| WarningLimiter::new(host.clock(), REJECTIONS_PER_INTERVAL, WARNING_INTERVAL))
+                .collect(),
         }
     }
 
@@ -107,6 +116,18 @@ impl Validator {
     pub fn warn(&self, topic: &str, error: &ValidationError) {
         if let Some(suppressed) = self.warnings.admit() {
             tracing::warn!(topic, suppressed, "producers must retry: {error}");
+        }
+    }
+
+    /// librdkafka does not show the reason. It quotes the record, so it is logged as an escaped field.
+    pub(crate) fn log_rejection(&self, topic: &str, cx: &wire::Context, reason: &dyn std::fmt::Display) {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(topic.as_bytes());
+        if let Some(suppressed) = self.rejections[hasher.finish() as usize % REJECTION_LIMITERS].admit() {
+            let client_id = format!("{:.200}", cx.client_id.as_deref().unwrap_or_default());
+            let user = cx.principal.to_string();
+            let reason = reason.to_string();
+            tracing::warn!(topic, ?client_id, ?user, ?reason, suppressed, "validation rejected a batch");
         }
     }
 
@@ -186,7 +207,8 @@ impl Validator {
         loaded: &[Loaded],
         disk: &Disk,
     ) -> Result<Result<(Batch, Findings), AppendError>, ValidationError> {
-        let (clock, deadline) = (self.host.clock(), produced.received + REQUEST_TIME_MAX);
+        let clock = self.host.clock();
+        let deadline = produced.received + REQUEST_TIME_MAX;
         if !produced.validation.checks_payload() && !is_recompressed(&produced.records, &produced.rules) {
             let pass = Pass { source: &**source, loaded, deadline: None };
             return Ok(pass.run(&produced.validation, &produced.records, &produced.rules));
@@ -194,8 +216,10 @@ impl Validator {
         if clock.now() >= deadline {
             return Err(ValidationError::TimedOut);
         }
-        let (source, own, loaded, clock) =
-            (Arc::clone(source), produced.clone(), loaded.to_vec(), clock.clone());
+        let source = Arc::clone(source);
+        let own = produced.clone();
+        let loaded = loaded.to_vec();
+        let clock = clock.clone();
         let job = move || {
             let pass = Pass { source: &*source, loaded: &loaded, deadline: Some((&clock, deadline)) };
             pass.run(&own.validation, &own.records, &own.rules)
@@ -230,7 +254,8 @@ impl Validator {
             return Ok(());
         }
         for doubt in findings.doubts.iter_mut().filter(|doubt| doubt.needs_schema) {
-            let (subject, id) = (doubt.subject.clone(), doubt.id);
+            let subject = doubt.subject.clone();
+            let id = doubt.id;
             let result =
                 clock.timeout_at(received + REQUEST_TIME_MAX, source.load(subject.as_deref(), id)).await;
             match result.map_err(|_| ValidationError::TimedOut)? {

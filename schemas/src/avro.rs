@@ -14,6 +14,8 @@ mod numbers;
 mod parser;
 mod plan;
 mod printer;
+mod sample;
+mod shrink;
 #[cfg(test)]
 mod tests;
 
@@ -82,6 +84,31 @@ impl Schema {
     /// The text for `format=resolved`, which defines the referenced types. It may exceed the limit on nesting.
     pub fn resolved_text(&self) -> Result<String, SchemaError> {
         printer::print(&self.types, self.root, &[], Form::Stored)
+    }
+
+    /// Ignores the order of properties and aliases, and whether a type is inline or in a reference.
+    pub(crate) fn is_equivalent(&self, other: &Schema) -> bool {
+        let text = |it: &Schema| {
+            printer::print(&it.types, it.root, &[], Form::Sorted).unwrap_or_else(|_| it.stored_text.clone())
+        };
+        text(self) == text(other)
+    }
+
+    pub(crate) fn shrink_to_checks(&mut self) -> usize {
+        let size_bytes = shrink::shrink(&mut self.types, &mut self.root);
+        self.plan = Plan::new(&self.types);
+        self.referenced = Vec::new();
+        self.stored_text = String::new();
+        size_bytes
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<&str> {
+        let Kind::Record(record) = &self.types[self.root].kind else { return Vec::new() };
+        record.fields.iter().map(|field| field.name.as_str()).collect()
+    }
+
+    pub(crate) fn sample(&self) -> Option<String> {
+        sample::sample(self).map(|json| json.to_string())
     }
 
     /// Empty if `reader` can read all data that was written with `writer`.

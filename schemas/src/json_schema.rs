@@ -10,6 +10,7 @@ mod keywords;
 mod model;
 mod pattern;
 mod resources;
+mod sample;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -58,6 +59,21 @@ impl Schema {
     /// Empty if `reader` accepts the data of `writer` under the rules of Confluent's registry.
     pub fn incompatibilities(reader: &Schema, writer: &Schema, policy: Policy) -> Vec<Incompatibility> {
         compatibility::compare(&reader.graph, &writer.graph, policy)
+    }
+
+    /// The graph has only the subschemas that a payload can reach.
+    pub(crate) fn shrink_to_checks(&mut self) -> usize {
+        self.stored_text = Box::default();
+        self.graph.size_bytes + self.title.as_deref().map_or(0, str::len)
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<&str> {
+        let properties = self.graph.nodes[model::ROOT].object.iter().flat_map(|rules| &rules.properties);
+        properties.filter(|(_, property)| property.schema.is_some()).map(|(name, _)| &**name).collect()
+    }
+
+    pub(crate) fn sample(&self) -> Option<String> {
+        sample::sample(&self.graph).map(|json| json.to_string())
     }
 
     /// The `title` of the schema.

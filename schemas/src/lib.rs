@@ -14,6 +14,8 @@ mod json_writer;
 pub mod limits;
 mod options;
 pub mod protobuf;
+mod renumbering;
+mod sample;
 mod schema;
 #[cfg(test)]
 mod seeded;

@@ -21,6 +21,15 @@ impl Format {
         }
     }
 
+    /// The names that `Schema::formatted_text` knows.
+    pub fn forms(self) -> &'static [&'static str] {
+        match self {
+            Format::Avro => &["resolved"],
+            Format::Protobuf => &["serialized", "ignore_extensions"],
+            Format::Json => &[],
+        }
+    }
+
     /// Ignores case.
     pub fn from_name(name: &str) -> Option<Format> {
         Format::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))

@@ -9,12 +9,15 @@ mod compatibility;
 mod decode;
 mod descriptor;
 mod encode;
+mod extensions;
 mod indexes;
 mod link;
 mod normalize;
 mod parser;
 mod printer;
+mod sample;
 mod scanner;
+mod shrink;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -48,7 +51,8 @@ impl Schema {
     pub fn parse(text: &str, references: &[Reference], origin: Origin) -> Result<Schema, SchemaError> {
         check_schema_size(text, references)?;
         let file = read_file(text).map_err(invalid)?;
-        let (mut files, mut token_count) = (Vec::new(), file.token_count);
+        let mut files = Vec::new();
+        let mut token_count = file.token_count;
         for Reference { name, text } in references {
             let reference = read_file(text).map_err(|error| invalid(error).in_reference(name))?;
             token_count += reference.token_count;
@@ -108,6 +112,36 @@ impl Schema {
         STANDARD.encode(self.descriptor())
     }
 
+    pub(crate) fn text_without_extensions(&self) -> String {
+        printer::print(&extensions::remove(self.file.clone()))
+    }
+
+    /// Whether the indexes of each message select the same message in both schemas.
+    pub(crate) fn has_same_indexes(&self, other: &Schema) -> bool {
+        let named = |(message, path): (&Message, Vec<usize>)| (message.name.clone(), path);
+        indexes::list(&self.types)
+            .into_iter()
+            .map(named)
+            .eq(indexes::list(&other.types).into_iter().map(named))
+    }
+
+    pub(crate) fn shrink_to_checks(&mut self) -> usize {
+        self.file = File::default();
+        self.stored_text = String::new();
+        self.missing_imports.clear();
+        shrink::shrink(&mut self.types)
+    }
+
+    pub(crate) fn top_level_fields(&self) -> Vec<&str> {
+        let fields = self.types.roots.iter().flat_map(|id| &self.types.message(*id).fields);
+        fields.map(|field| field.name.as_str()).collect()
+    }
+
+    pub(crate) fn sample(&self, message_name: Option<&str>) -> Result<Option<String>, PayloadError> {
+        let (message, _) = self.select(message_name)?;
+        Ok(sample::sample(&self.types, message).map(|json| json.to_string()))
+    }
+
     fn descriptor(&self) -> Vec<u8> {
         descriptor::write(&self.file, &self.types, &self.missing_imports)
     }
@@ -146,20 +180,25 @@ impl Schema {
         decode::decode(&self.types, message, bytes, style, out)
     }
 
-    /// `message_name` may omit the package. Without it, the payload has the first message of the schema.
-    pub fn encode(&self, json: &str, message_name: Option<&str>) -> Result<Vec<u8>, PayloadError> {
+    /// A message and its indexes.
+    fn select(&self, message_name: Option<&str>) -> Result<(&Message, Vec<usize>), PayloadError> {
         let messages = indexes::list(&self.types);
         let wanted = message_name.map(|name| name.strip_prefix('.').unwrap_or(name));
         let by_full_name =
             messages.iter().find(|(message, _)| wanted.is_none_or(|name| name == message.name));
         let by_short_name =
             || messages.iter().find(|(message, _)| wanted == Some(message.name_without_package()));
-        let Some((message, path)) = by_full_name.or_else(by_short_name) else {
+        by_full_name.or_else(by_short_name).cloned().ok_or_else(|| {
             let name = wanted.map_or(String::new(), |name| format!(" {name}"));
-            return Err(PayloadError::mismatch(format!("the schema has no message{name}")));
-        };
+            PayloadError::mismatch(format!("the schema has no message{name}"))
+        })
+    }
+
+    /// `message_name` may omit the package. Without it, the payload has the first message of the schema.
+    pub fn encode(&self, json: &str, message_name: Option<&str>) -> Result<Vec<u8>, PayloadError> {
+        let (message, path) = self.select(message_name)?;
         let mut out = wire::Writer::default();
-        indexes::write(path, &mut out);
+        indexes::write(&path, &mut out);
         encode::Encoder::new(&self.types).message(
             message,
             &json::parse(json, Comments::Rejected)?,

@@ -66,14 +66,59 @@ impl Schema {
         }
     }
 
-    /// The text for `format=serialized`. Only Protobuf has such a form.
-    pub fn serialized_text(&self) -> Option<String> {
-        if let Schema::Protobuf(schema) = self { Some(schema.serialized_text()) } else { None }
+    /// Whether Confluent's registry regards both as the same schema.
+    pub fn is_equivalent(&self, other: &Schema) -> bool {
+        match (self, other) {
+            (Schema::Avro(a), Schema::Avro(b)) => a.is_equivalent(b),
+            _ => self.format() == other.format() && self.stored_text() == other.stored_text(),
+        }
+    }
+
+    /// False if a Protobuf payload of one schema can select another message in the other one.
+    pub fn has_same_indexes(&self, other: &Schema) -> bool {
+        match (self, other) {
+            (Schema::Protobuf(a), Schema::Protobuf(b)) => a.has_same_indexes(b),
+            _ => true,
+        }
+    }
+
+    /// The text for a registry's parameter `format`. None if this kind of schema has no form with that name.
+    pub fn formatted_text(&self, form: &str) -> Result<Option<String>, SchemaError> {
+        Ok(match (self, form) {
+            (Schema::Avro(schema), "resolved") => Some(schema.resolved_text()?),
+            (Schema::Protobuf(schema), "serialized") => Some(schema.serialized_text()),
+            (Schema::Protobuf(schema), "ignore_extensions") => Some(schema.text_without_extensions()),
+            _ => None,
+        })
+    }
+
+    /// Drops the texts, and the parts of references that no payload can reach. Returns an estimate of the remaining
+    /// memory in bytes. Afterwards, use the schema only to check payloads and for `record_name`.
+    pub fn shrink_to_checks(&mut self) -> usize {
+        dispatch!(self, schema => schema.shrink_to_checks())
+    }
+
+    /// A message in the readable style that `encode` accepts. `message_name` is as in `encode`.
+    pub fn sample(&self, message_name: Option<&str>) -> Result<String, PayloadError> {
+        let json = match self {
+            Schema::Avro(schema) => schema.sample(),
+            Schema::Protobuf(schema) => schema.sample(message_name)?,
+            Schema::Json(schema) => schema.sample(),
+        };
+        let json =
+            json.ok_or_else(|| PayloadError::mismatch("cannot find a message that matches the schema"))?;
+        self.encode(&json, Style::Readable, message_name)?;
+        Ok(json)
     }
 
     /// The Protobuf messages that `encode` can select. Empty for the other formats.
     pub fn message_names(&self) -> Vec<&str> {
         if let Schema::Protobuf(schema) = self { schema.message_names() } else { Vec::new() }
+    }
+
+    /// The fields of the top-level record, messages or object.
+    pub fn top_level_fields(&self) -> Vec<&str> {
+        dispatch!(self, schema => schema.top_level_fields())
     }
 
     /// Empty if `reader` can read the data that was written with `writer`.
@@ -180,9 +225,48 @@ mod tests {
     }
 
     #[test]
+    fn a_shrunk_schema_checks_as_before_and_does_not_count_unused_types() {
+        let cases = [
+            (
+                Format::Protobuf,
+                "message M { optional T7 a = 1; map<string, T9> b = 2; }",
+                "message T@ { required E@ e = 1; optional T@ next = 2; } enum E@ { A@ = 0; }",
+                ["", " ", ""],
+            ),
+            (
+                Format::Avro,
+                r#"{"type":"record","name":"M","fields":[{"name":"a","type":{"type":"map","values":"T7"}}]}"#,
+                r#"{"type":"record","name":"T@","fields":[{"name":"e","type":["T@","string"]}]}"#,
+                ["[", ",", "]"],
+            ),
+            (Format::Json, r#"{"$ref":"shared#/T7"}"#, r#""T@":{"required":["e"]}"#, ["{", ",", "}"]),
+        ];
+        for (format, text, item, [open, comma, close]) in cases {
+            let parse = |count: usize| {
+                let items: Vec<String> = (0..count).map(|at| item.replace('@', &at.to_string())).collect();
+                let shared =
+                    Reference { name: "shared".into(), text: [open, &items.join(comma), close].concat() };
+                Schema::parse(format, text, &[shared], Origin::New).unwrap()
+            };
+            let whole = parse(200);
+            let mut shrunk = parse(200);
+            assert_eq!(shrunk.shrink_to_checks(), parse(10).shrink_to_checks(), "{format}");
+            let valid = whole.encode(&whole.sample(None).unwrap(), Style::Readable, None).unwrap();
+            assert_eq!(shrunk.check(&valid), Ok(()));
+            let mut random = crate::seeded::Random(1);
+            for _ in 0..500 {
+                let payload = random.mutate(&valid);
+                assert_eq!(shrunk.check(&payload), whole.check(&payload));
+                assert_eq!(shrunk.record_name(&payload), whole.record_name(&payload));
+            }
+        }
+    }
+
+    #[test]
     fn a_wider_type_violates_only_the_forward_direction() {
         for (format, old, new) in [(Format::Avro, "int", "long"), (Format::Json, "integer", "number")] {
-            let (old, new) = (user(format, old), user(format, new));
+            let old = user(format, old);
+            let new = user(format, new);
             assert_eq!(new.violations(&old, Level::Backward, Policy::Strict), []);
             let violations = new.violations(&old, Level::Full, Policy::Strict);
             assert!(matches!(violations[..], [(Direction::Forward, _)]), "{violations:?}");
@@ -191,7 +275,8 @@ mod tests {
 
     #[test]
     fn another_format_passes_only_without_a_level() {
-        let (old, new) = (user(Format::Avro, "string"), user(Format::Protobuf, "string"));
+        let old = user(Format::Avro, "string");
+        let new = user(Format::Protobuf, "string");
         assert_eq!(new.violations(&old, Level::Backward, Policy::Strict)[0].1.kind, "SCHEMA_TYPE_CHANGED");
         assert_eq!(new.violations(&old, Level::None, Policy::Strict), []);
     }

@@ -102,7 +102,8 @@ impl RegistryClient {
     /// The names in all contexts that stand for a subject with versions.
     pub async fn aliases(&self) -> Result<BTreeSet<String>, RegistryError> {
         let mut aliases = BTreeSet::new();
-        let (latest, deleted) = (flag("latestOnly", true), Deleted::Included.parameter());
+        let latest = flag("latestOnly", true);
+        let deleted = Deleted::Included.parameter();
         let parameters = [("subjectPrefix", Some(":*:")), flag("aliases", true), latest, deleted];
         self.each_schema(&parameters, &mut |json| {
             if !json["aliases"].is_null() {
@@ -121,7 +122,9 @@ impl RegistryClient {
         visit: &mut (dyn FnMut(&Value) -> Result<(), RegistryError> + Send),
     ) -> Result<(), RegistryError> {
         let path = with_query("/schemas".to_owned(), parameters);
-        let (mut offset, mut limit, mut previous) = (0, PAGE_SCHEMAS_MAX, None);
+        let mut offset = 0;
+        let mut limit = PAGE_SCHEMAS_MAX;
+        let mut previous = None;
         loop {
             let page = match self.get(format!("{path}&offset={offset}&limit={limit}")).await {
                 // The page may be too large.
@@ -329,6 +332,12 @@ impl RegistryClient {
     /// The subject's own config as the registry returns it, or None.
     pub async fn config(&self, subject: Option<&str>) -> Result<Option<Value>, RegistryError> {
         optional(self.get(setting_path("config", subject)?).await)
+    }
+
+    /// The id of the Kafka cluster that stores the schemas, if the registry reports it.
+    pub async fn cluster_id(&self) -> Result<Option<String>, RegistryError> {
+        let found = optional(self.get("/v1/metadata/id".to_owned()).await)?;
+        Ok(found.and_then(|json| json["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)))
     }
 
     /// Takes a result of `config`.

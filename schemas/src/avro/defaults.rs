@@ -19,7 +19,9 @@ pub(super) fn check(types: &Types, added: &[Type]) -> Result<(), SchemaError> {
             if matcher.steps > STEPS_MAX {
                 return Err(SchemaError::Limit { what: "ways to match its defaults", limit: STEPS_MAX });
             }
-            let (owner, name, expected) = (owner.name(), &field.name, types[field.type_id].name());
+            let owner = owner.name();
+            let name = &field.name;
+            let expected = types[field.type_id].name();
             return Err(SchemaError::invalid(format!(
                 "field {owner}.{name}: the default is not a valid {expected}"
             )));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::defaults::{Matcher, sorted_members};
+use super::defaults::{Matcher, sorted_members, with_sorted_keys};
 use super::{Field, Kind, Logical, Name, Named, Order, Type, TypeId, Types};
 use crate::SchemaError;
 use crate::json::Value;
@@ -13,6 +13,8 @@ const TOO_DEEP: SchemaError = SchemaError::Limit { what: "levels of nesting", li
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Form {
     Stored,
+    /// Like `Normalized`, but defaults and empty documentation stay as they are.
+    Sorted,
     Normalized,
 }
 
@@ -91,7 +93,11 @@ impl Printer<'_> {
         if let Some(Named { name, doc, .. }) = printed.named.as_deref() {
             put(&mut members, "name", name.short().into());
             put_text(&mut members, "namespace", Some(name.namespace()).filter(|own| *own != namespace));
-            put_text(&mut members, "doc", doc.as_deref().filter(|doc| is_stored || !doc.is_empty()));
+            put_text(
+                &mut members,
+                "doc",
+                doc.as_deref().filter(|doc| self.form != Form::Normalized || !doc.is_empty()),
+            );
         }
         members
     }
@@ -113,7 +119,7 @@ impl Printer<'_> {
 
     fn aliases(&self, named: &Named) -> Value {
         let mut aliases: Vec<&Name> = named.aliases.iter().collect();
-        if self.form == Form::Normalized {
+        if self.form != Form::Stored {
             aliases.sort();
         }
         strings(aliases.into_iter().map(|alias| relative(alias, named.name.namespace())))
@@ -123,6 +129,10 @@ impl Printer<'_> {
         let mut aliases: Vec<&str> = field.aliases.iter().map(String::as_str).collect();
         let (default, properties) = match self.form {
             Form::Stored => (field.default.clone(), field.properties.clone()),
+            Form::Sorted => {
+                aliases.sort_unstable();
+                (field.default.as_ref().map(with_sorted_keys), sorted_members(&field.properties))
+            }
             Form::Normalized => {
                 aliases.sort_unstable();
                 let default =

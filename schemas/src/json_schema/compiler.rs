@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::keywords;
 use super::model::{Graph, Node, NodeId, Type, Types, excerpt};
-use super::pattern::{Pattern, PatternError, Patterns};
+use super::pattern::{Pattern, Patterns};
 use super::resources::{Draft, Location, ResourceId, Resources, address};
 use super::uri::split_fragment;
 use crate::json::Value;
@@ -48,13 +48,16 @@ pub(super) fn compile(
         current: root,
         value_bytes: 0,
     };
-    let mut graph = Graph { nodes: Vec::new(), dynamic_anchors: BTreeMap::new() };
+    let mut graph = Graph { nodes: Vec::new(), dynamic_anchors: BTreeMap::new(), size_bytes: 0 };
     compiler.enqueue(root);
     compiler.compile_queue(&mut graph.nodes)?;
     if !compiler.anchor_numbers.is_empty() {
         compiler.compile_dynamic_anchors(&mut graph)?;
     }
     graph.nodes.shrink_to_fit();
+    graph.size_bytes = graph.nodes.iter().map(Node::size_bytes).sum::<usize>()
+        + compiler.patterns.size_bytes()
+        + 2 * compiler.value_bytes;
     Ok(graph)
 }
 
@@ -82,7 +85,8 @@ impl<'a> Compiler<'a> {
 
     /// A dynamic reference can lead to an anchor in any resource that a check can enter.
     fn compile_dynamic_anchors(&mut self, graph: &mut Graph) -> Result<(), SchemaError> {
-        let (mut entered, mut next) = (BTreeSet::new(), 0);
+        let mut entered = BTreeSet::new();
+        let mut next = 0;
         while let Some(resource) = graph.nodes.get(next).map(|node| node.resource) {
             next += 1;
             if entered.insert(resource) {
@@ -164,10 +168,10 @@ impl<'a> Compiler<'a> {
         Ok(json)
     }
 
-    /// Patterns that are too large, or that `regex` does not support, are accepted, because Confluent's registry accepts them.
+    /// Patterns that are too large, or whose syntax is unknown, are accepted, as in Confluent's registry.
     pub(super) fn pattern(&mut self, source: &'a str, at: &Value) -> Result<Arc<Pattern>, SchemaError> {
         let pattern = self.patterns.get(source);
-        if matches!(pattern.regex(), Err(PatternError::Malformed)) {
+        if pattern.is_malformed() {
             self.reject(at, "is not a valid regular expression")?;
         }
         Ok(pattern)

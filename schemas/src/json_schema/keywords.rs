@@ -23,6 +23,7 @@ pub(super) fn read<'a>(compiler: &mut Compiler<'a>, schema: &'a Value) -> Read<N
     let mut node = Node {
         constant: schema.as_bool(),
         has_default: schema.get("default").is_some(),
+        example: super::sample::example(schema).map(Box::new),
         is_connect_bytes: schema.get("connect.type").and_then(Value::as_str) == Some("bytes"),
         ..Node::default()
     };
@@ -266,6 +267,9 @@ impl<'a> Reader<'a, '_> {
             if !values.summary.ends_with("...") {
                 let fits = values.summary.len() + json.len() <= SUMMARY_BYTES_MAX;
                 values.summary.extend([if index == 0 { "" } else { ", " }, if fits { &json } else { "..." }]);
+            }
+            if index == 0 {
+                values.first = json;
             }
         }
         Ok(values)

@@ -5,15 +5,20 @@ use std::sync::Arc;
 
 use super::pattern::Pattern;
 use super::resources::ResourceId;
+use crate::json::Value;
 
 pub(super) type NodeId = usize;
 pub(super) const ROOT: NodeId = 0;
+/// The memory of an entry in a set of texts, without its text.
+const ENTRY_BYTES: usize = 48;
 
 #[derive(Debug)]
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     /// Empty unless the schema uses `$dynamicRef` or `$recursiveRef`. Anchor names are numbered.
     pub(super) dynamic_anchors: BTreeMap<(ResourceId, usize), NodeId>,
+    /// An estimate of the memory, with patterns and the values of `enum`.
+    pub(super) size_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -22,6 +27,8 @@ pub(super) struct Node {
     pub(super) constant: Option<bool>,
     pub(super) types: Option<Types>,
     pub(super) has_default: bool,
+    /// A value for sample messages. It need not be valid.
+    pub(super) example: Option<Box<Value>>,
     /// Has `"connect.type": "bytes"`.
     pub(super) is_connect_bytes: bool,
     pub(super) resource: ResourceId,
@@ -31,6 +38,23 @@ pub(super) struct Node {
     pub(super) array: Option<Box<ArrayRules>>,
     pub(super) object: Option<Box<ObjectRules>>,
     pub(super) general: Option<Box<GeneralRules>>,
+}
+
+impl Node {
+    /// An estimate of the memory, without patterns and the texts of `enum`.
+    pub(super) fn size_bytes(&self) -> usize {
+        let object = self.object.as_ref().map_or(0, |rules| {
+            let dependent =
+                rules.dependent_names.iter().flat_map(|(name, others)| others.iter().chain([name]));
+            let names = rules.properties.keys().chain(rules.dependent_schemas.keys()).chain(dependent);
+            names.map(|name| 2 * (ENTRY_BYTES + name.len())).sum::<usize>()
+        });
+        let general = self.general.as_ref().map_or(0, |rules| {
+            let values = rules.enumeration.as_ref().map_or(0, |it| it.strings.len() + it.others.len());
+            size_of::<GeneralRules>() + values * ENTRY_BYTES + rules.unresolved.as_deref().map_or(0, str::len)
+        });
+        2 * size_of::<Node>() + object + general + self.number.as_deref().map_or(0, NumberRules::size_bytes)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,6 +207,8 @@ pub(super) struct Values {
     pub(super) others: BTreeSet<Box<str>>,
     /// The first values as JSON, for messages.
     pub(super) summary: String,
+    /// The first value as JSON, for sample messages.
+    pub(super) first: String,
 }
 
 impl Values {

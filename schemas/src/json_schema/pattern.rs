@@ -1,4 +1,10 @@
-//! Compiles the ECMA-262 patterns of a schema for the `regex` crate, which never backtracks.
+//! Compiles the ECMA-262 patterns of a schema for the `regex` crate, which never backtracks. A pattern with
+//! look-around or backreferences becomes a `program`, whose `search` backtracks within a budget of steps.
+
+mod example;
+mod program;
+mod search;
+mod syntax;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,37 +13,65 @@ use regex::{Regex, RegexBuilder};
 use regex_syntax::ast::ErrorKind;
 use regex_syntax::hir::{Hir, HirKind, Look};
 
+use self::program::Program;
+use self::syntax::{SPACE, translate};
+use crate::sample::Effort;
+
 /// The compiled size of all patterns of a schema. It also bounds the time to compile them.
 const COMPILED_BYTES_MAX: usize = 32 << 20;
 /// `regex` does not report a pattern's size, so the limit starts here and grows until the pattern fits.
 const COMPILED_BYTES_MIN: usize = 16 << 10;
 const NESTING_MAX: u32 = 40;
 
-const SPACE: &str = r"\t-\r\p{Zs}\x{2028}\x{2029}\x{feff}";
-
 #[derive(Debug)]
 pub(super) struct Pattern {
     pub(super) source: Box<str>,
-    /// The regex and the number of its states that can be active together.
-    compiled: Result<(Regex, u64), PatternError>,
+    compiled: Result<Engine, PatternError>,
+}
+
+#[derive(Debug)]
+enum Engine {
+    /// With the number of its states that can be active together.
+    Linear(Regex, u64),
+    Backtracking(Program),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PatternError {
     Malformed,
-    /// Valid in other engines, such as look-around and backreferences.
+    /// Valid in other engines, such as the atomic groups of Java.
     Unsupported,
     TooLarge,
+    /// A search has exceeded its steps or its memory.
+    TooExpensive,
 }
 
 impl Pattern {
-    pub(super) fn regex(&self) -> Result<&Regex, PatternError> {
-        self.compiled.as_ref().map(|(regex, _)| regex).map_err(|error| *error)
+    pub(super) fn is_malformed(&self) -> bool {
+        matches!(self.compiled, Err(PatternError::Malformed))
+    }
+
+    /// The caller pays `steps` in advance. Backtracking also reduces `steps_left`.
+    pub(super) fn is_match(&self, text: &str, steps_left: &mut u64) -> Result<bool, PatternError> {
+        match &self.compiled {
+            Ok(Engine::Linear(regex, _)) => Ok(regex.is_match(text)),
+            Ok(Engine::Backtracking(program)) => search::is_match(program, text, steps_left),
+            Err(error) => Err(*error),
+        }
+    }
+
+    /// A text that probably matches. Another `choice` gives another text.
+    pub(super) fn example(&self, length_min: usize, choice: usize, effort: &mut Effort) -> Option<String> {
+        self.compiled.as_ref().ok()?;
+        let mut groups = Vec::new();
+        let text = translate(&self.source, Some(&mut groups));
+        effort.spend(parsed_bytes(&text) / 128)?;
+        example::example(&parse(&text).ok()?, &groups, length_min, choice, effort)
     }
 
     /// The work of a search in the worst case, in which `regex` advances each active state for each byte.
     pub(super) fn steps(&self, text: &str) -> u64 {
-        let states = self.compiled.as_ref().map_or(0, |(_, states)| *states);
+        let states = if let Ok(Engine::Linear(_, states)) = self.compiled { states } else { 0 };
         states.saturating_mul(text.len() as u64 + 1) / 2 + 2
     }
 }
@@ -59,18 +93,24 @@ impl<'a> Patterns<'a> {
         pattern
     }
 
+    pub(super) fn size_bytes(&self) -> usize {
+        self.compiled_bytes.min(COMPILED_BYTES_MAX)
+    }
+
     fn reserve(&mut self, bytes: usize) -> Result<(), PatternError> {
         self.compiled_bytes = self.compiled_bytes.saturating_add(bytes);
         if self.compiled_bytes > COMPILED_BYTES_MAX { Err(PatternError::TooLarge) } else { Ok(()) }
     }
 
-    fn compile(&mut self, source: &str) -> Result<(Regex, u64), PatternError> {
+    fn compile(&mut self, source: &str) -> Result<Engine, PatternError> {
         self.reserve(source.len() * 32)?;
-        let text = translate(source);
+        let text = translate(source, None);
         let parsed_bytes = parsed_bytes(&text);
         self.reserve(parsed_bytes)?;
-        let parsed = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&text);
-        let parsed = parsed.map_err(|error| classify(&error))?;
+        let parsed = match parse(&text) {
+            Err(PatternError::Unsupported) => return self.compile_program(source),
+            parsed => parsed?,
+        };
         if parsed.properties().explicit_captures_len() > 0 {
             return Err(PatternError::Unsupported);
         }
@@ -80,7 +120,7 @@ impl<'a> Patterns<'a> {
         loop {
             self.reserve(limit + parsed_bytes)?;
             match RegexBuilder::new(&text).size_limit(limit).dfa_size_limit(2 * limit).build() {
-                Ok(regex) => return Ok((regex, states)),
+                Ok(regex) => return Ok(Engine::Linear(regex, states)),
                 Err(regex::Error::CompiledTooBig(_)) => {
                     self.compiled_bytes -= limit;
                     limit *= 4;
@@ -89,6 +129,17 @@ impl<'a> Patterns<'a> {
             }
         }
     }
+
+    fn compile_program(&mut self, source: &str) -> Result<Engine, PatternError> {
+        let mut groups = Vec::new();
+        let parsed = parse(&translate(source, Some(&mut groups)))?;
+        Program::compile(&parsed, &groups, &mut |bytes| self.reserve(bytes)).map(Engine::Backtracking)
+    }
+}
+
+fn parse(translated: &str) -> Result<Hir, PatternError> {
+    let mut parser = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build();
+    parser.parse(translated).map_err(|error| classify(&error))
 }
 
 /// Estimates the cost of parsing, which `size_limit` does not cover. A Unicode class is a large table, and
@@ -160,104 +211,4 @@ fn measure(expression: &Hir, starts: u64) -> Extent {
             }
         }
     }
-}
-
-/// Rewrites the syntax whose meaning differs. For example, `\d` is only ASCII in ECMA-262.
-fn translate(source: &str) -> String {
-    let (mut out, mut rest) = (String::new(), source);
-    while let Some(character) = take(&mut rest) {
-        match character {
-            '\\' => escape(&mut rest, false, &mut out),
-            '(' => group(&mut rest, &mut out),
-            '[' => class(&mut rest, &mut out),
-            '.' if !source.starts_with("(?s)") => out.push_str(r"[^\n\r\x{2028}\x{2029}]"),
-            '{' if !starts_with_count(rest) => out.push_str(r"\{"),
-            _ => out.push(character),
-        }
-    }
-    out
-}
-
-fn take(rest: &mut &str) -> Option<char> {
-    let character = rest.chars().next()?;
-    *rest = &rest[character.len_utf8()..];
-    Some(character)
-}
-
-fn starts_with_count(text: &str) -> bool {
-    text.starts_with(|first: char| first.is_ascii_digit())
-        && text.trim_start_matches(|next: char| next.is_ascii_digit() || next == ',').starts_with('}')
-}
-
-fn starts_with_set(text: &str) -> bool {
-    matches!(text.as_bytes(), [b'\\', b'd' | b'D' | b'w' | b'W' | b's' | b'S' | b'p' | b'P', ..])
-}
-
-/// Translates what follows `(`. No group captures, because a search needs memory for each capture in each state.
-fn group(rest: &mut &str, out: &mut String) {
-    let name = rest.strip_prefix("?<").or_else(|| rest.strip_prefix("?P<"));
-    let after_name = name.and_then(|name| {
-        name.trim_start_matches(|next: char| next.is_alphanumeric() || next == '_').strip_prefix('>')
-    });
-    out.push_str(if after_name.is_some() || !rest.starts_with('?') { "(?:" } else { "(" });
-    *rest = after_name.unwrap_or(rest);
-}
-
-/// Translates what follows `[`. In ECMA-262, classes do not nest and have no operators.
-fn class(rest: &mut &str, out: &mut String) {
-    for (empty, translated) in [("]", r"[^\x00-\x{10ffff}]"), ("^]", r"[\x00-\x{10ffff}]")] {
-        if let Some(after) = rest.strip_prefix(empty) {
-            *rest = after;
-            return out.push_str(translated);
-        }
-    }
-    out.push('[');
-    if rest.starts_with('^') {
-        out.extend(take(rest));
-    }
-    let (mut can_start_range, mut ends_range) = (false, false);
-    loop {
-        let is_set = starts_with_set(rest);
-        match take(rest) {
-            None => return,
-            Some(']') => return out.push(']'),
-            Some('-') if can_start_range && !rest.starts_with(']') && !starts_with_set(rest) => {
-                out.push('-');
-                (can_start_range, ends_range) = (false, true);
-                continue;
-            }
-            Some('\\') => escape(rest, true, out),
-            Some(special @ ('-' | '[' | '&' | '~' | '^')) => out.extend(['\\', special]),
-            Some(character) => out.push(character),
-        }
-        (can_start_range, ends_range) = (!is_set && !ends_range, false);
-    }
-}
-
-/// Translates what follows a backslash.
-fn escape(rest: &mut &str, in_class: bool, out: &mut String) {
-    let literal = |code: u32| format!(r"\x{{{code:x}}}");
-    let translated = match take(rest) {
-        None => r"\".to_owned(),
-        Some('d') => "[0-9]".to_owned(),
-        Some('D') => "[^0-9]".to_owned(),
-        Some('w') => "[0-9A-Za-z_]".to_owned(),
-        Some('W') => "[^0-9A-Za-z_]".to_owned(),
-        Some('s') => format!("[{SPACE}]"),
-        Some('S') => format!("[^{SPACE}]"),
-        Some('b') if in_class => literal(8),
-        Some(boundary @ ('b' | 'B')) => format!(r"(?-u:\{boundary})"),
-        Some('0') => literal(0),
-        Some('c') if rest.starts_with(|letter: char| letter.is_ascii_alphabetic()) => {
-            literal(take(rest).map_or(0, u32::from) % 32)
-        }
-        Some(letter @ ('p' | 'P' | 'u' | 'x')) if rest.starts_with('{') => {
-            let (argument, after) = rest.split_at(rest.find('}').map_or(rest.len(), |end| end + 1));
-            *rest = after;
-            format!(r"\{letter}{argument}")
-        }
-        Some(letter) if letter.is_ascii_alphanumeric() => format!(r"\{letter}"),
-        Some(other) => literal(other.into()),
-    };
-    out.push_str(&translated);
 }

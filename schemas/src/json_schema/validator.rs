@@ -74,9 +74,18 @@ pub(super) fn accepts_quickly(graph: &Graph, document: &Document<'_>) -> bool {
     validator.apply(ROOT, document.root().into()).is_ok()
 }
 
+/// Whether a subschema accepts the document within `steps_left`, which it reduces.
+pub(super) fn accepts(graph: &Graph, id: NodeId, document: &Document<'_>, steps_left: &mut u64) -> bool {
+    let mut validator = Validator::new(graph, *steps_left);
+    let outcome = validator.matches(id, document.root().into());
+    *steps_left = validator.steps_left;
+    outcome == Ok(true)
+}
+
 impl Validator<'_> {
     fn new(graph: &Graph, steps_left: u64) -> Validator<'_> {
-        let (evaluated, scope) = (Vec::new(), Vec::new());
+        let evaluated = Vec::new();
+        let scope = Vec::new();
         Validator {
             graph,
             steps_left,
@@ -155,7 +164,8 @@ impl Validator<'_> {
                 format!("the schema applies more than {DEPTH_MAX} nested subschemas; check its $ref");
             return Err(self.abort(PayloadError::mismatch(reason)));
         }
-        let (resource, entered) = (self.graph.nodes[id].resource, self.scope.len());
+        let resource = self.graph.nodes[id].resource;
+        let entered = self.scope.len();
         if !self.graph.dynamic_anchors.is_empty() && self.scope.last() != Some(&resource) {
             self.scope.push(resource);
         }
@@ -167,7 +177,8 @@ impl Validator<'_> {
     }
 
     fn apply_keywords(&mut self, id: NodeId, outer: Subject<'_>) -> Outcome {
-        let (node, value) = (&self.graph.nodes[id], outer.value);
+        let node = &self.graph.nodes[id];
+        let value = outer.value;
         if node.constant == Some(false) {
             return self.mismatch(|| "the schema allows no value here".to_owned());
         }
@@ -202,7 +213,8 @@ impl Validator<'_> {
     }
 
     fn matches(&mut self, id: NodeId, subject: Subject<'_>) -> Outcome<bool> {
-        let (was_probing, marks) = (std::mem::replace(&mut self.is_probing, true), self.evaluated.len());
+        let was_probing = std::mem::replace(&mut self.is_probing, true);
+        let marks = self.evaluated.len();
         let outcome = self.apply(id, subject);
         self.is_probing = was_probing;
         if outcome == Err(Stop::Mismatch) {
@@ -250,7 +262,8 @@ impl Validator<'_> {
 
     fn check_union(&mut self, branches: &[NodeId], is_exclusive: bool, subject: Subject<'_>) -> Outcome {
         self.spend(branches.len() as u64)?;
-        let (graph, kind) = (self.graph, subject.value.kind());
+        let graph = self.graph;
+        let kind = subject.value.kind();
         let candidates = branches.iter().copied().filter(|branch| may_accept(graph, *branch, kind));
         // The only branch of the right type, such as that of an optional object, can name the wrong field.
         let mut first_two = candidates.clone();

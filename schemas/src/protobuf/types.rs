@@ -121,7 +121,7 @@ pub struct Message {
     /// The position in `fields` for small numbers. Gaps have a position after the end.
     positions: Vec<u32>,
     /// The position in `fields` for each name and JSON name.
-    by_name: BTreeMap<String, usize>,
+    pub(super) by_name: BTreeMap<String, usize>,
     pub(super) required_count: usize,
     pub(super) oneofs: Vec<String>,
     /// The messages that the text declares inside this one. Message indexes count these.

@@ -1,5 +1,6 @@
 //! Confluent's REST API: finds the function for a request, and decides how new the catalog must be for it.
 
+mod audience;
 mod changes;
 mod look_up;
 mod reply;
@@ -18,7 +19,7 @@ use serde_json::json;
 
 pub(crate) use self::reply::{Body, Reply};
 use self::request::Request;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Version, Wanted};
 use crate::permissions::Permissions;
 use crate::registry::CATCH_UP_WAIT;
 use crate::{Registry, RegistryError};
@@ -66,6 +67,7 @@ impl Call {
                 let clusters = json!({"kafka-cluster": self.registry.context.cluster_id, "schema-registry-cluster": "weir"});
                 Ok(Reply::json(&json!({"scope": {"path": [], "clusters": clusters}, "id": ""})))
             }
+            ["v1", "metadata", "deployment"] => Ok(Reply::json(&json!({"attributes": []}))),
             ["v1", "metadata", "version"] => {
                 Ok(Reply::json(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "unknown"})))
             }
@@ -168,7 +170,8 @@ impl Call {
         read: impl Fn(&Call, &Catalog) -> Result<T, RegistryError> + Clone + Send + 'static,
     ) -> Result<T, RegistryError> {
         self.fresh(|| {
-            let (call, read) = (self.clone(), read.clone());
+            let call = self.clone();
+            let read = read.clone();
             self.registry.workers.run(move || call.read_now(|catalog| read(&call, catalog)))
         })
         .await
@@ -184,6 +187,19 @@ impl Call {
         } else {
             Err(RegistryError::store("this node is still reading it"))
         }
+    }
+
+    /// A version of a hidden subject that the user may read through a reference. Fails in the same way for all others.
+    async fn referenced_version(&self, subject: String, wanted: Wanted) -> Result<Version, RegistryError> {
+        self.scan(move |call, catalog| {
+            let found = catalog.version(&subject, wanted, wanted != Wanted::Latest);
+            if !found.as_ref().is_ok_and(|it| call.permissions.may_read_version(catalog, &subject, it.number))
+            {
+                call.permissions.check_read(&subject)?;
+            }
+            found.cloned()
+        })
+        .await
     }
 
     /// The subject for a name in the path, if the user may read it.

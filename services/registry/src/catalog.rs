@@ -7,10 +7,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use schemas::Guid;
+use schemas::compatibility::Level;
 
 use crate::RegistryError;
 use crate::content::{Content, StoredSchema};
-use crate::records::Key;
+use crate::records::{Change, Key};
 use crate::settings::{Config, Mode};
 use crate::subject::{self, GLOBAL_CONTEXT};
 
@@ -21,6 +22,8 @@ pub(crate) type Place = (Arc<str>, i32);
 pub(crate) struct Version {
     pub(crate) number: i32,
     pub(crate) is_deleted: bool,
+    /// The timestamp of its latest record.
+    pub(crate) time_ms: i64,
     pub(crate) schema: Arc<StoredSchema>,
 }
 
@@ -59,9 +62,14 @@ pub(crate) struct Catalog {
     referrers: BTreeSet<(Place, Place)>,
     other_spellings: BTreeSet<(Key, Vec<u8>)>,
     size_bytes: u64,
+    default_level: Level,
 }
 
 impl Catalog {
+    pub(crate) fn new(default_level: Level) -> Catalog {
+        Catalog { default_level, ..Catalog::default() }
+    }
+
     /// An estimate of the catalog's memory.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.size_bytes
@@ -173,7 +181,8 @@ impl Catalog {
     }
 
     fn uses_from(&self, schema: &StoredSchema, subject: Arc<str>) -> impl Iterator<Item = &Place> {
-        let (id, uses) = (schema.id, self.contexts.get(&schema.context).map(|context| &context.uses));
+        let id = schema.id;
+        let uses = self.contexts.get(&schema.context).map(|context| &context.uses);
         let from_start = uses.map(|uses| uses.range((id, (subject, i32::MIN))..)).into_iter().flatten();
         from_start.take_while(move |(other, _)| *other == id).map(|(_, place)| place)
     }
@@ -191,15 +200,55 @@ impl Catalog {
         })
     }
 
+    /// Whether a selected subject references this version, directly or through other versions.
+    pub(crate) fn is_needed_by(
+        &self,
+        subject: &str,
+        number: i32,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> bool {
+        let mut visited = BTreeSet::new();
+        let mut pending = vec![(subject, number)];
+        while let Some((subject, number)) = pending.pop() {
+            for (referrer, version) in self.referrers(subject, number) {
+                if is_selected(referrer) {
+                    return true;
+                }
+                if visited.insert((referrer, version.number)) {
+                    pending.push((&**referrer, version.number));
+                }
+            }
+        }
+        false
+    }
+
     pub(crate) fn own_config(&self, scope: &str) -> Option<&Config> {
         self.configs.get(scope)
     }
 
-    /// The config that applies: the scope's own, then that of its context, then the global one.
+    /// The config that applies, by the rules of Confluent's registry. A scope with its own config takes only some options
+    /// from the default context. Any other scope has the config of its context, or else the global one.
     pub(crate) fn config(&self, scope: &str) -> Config {
-        let wider =
-            [subject::split(scope).0, GLOBAL_CONTEXT].into_iter().filter_map(|it| self.configs.get(it));
-        wider.fold(self.own_config(scope).cloned().unwrap_or_default(), Config::or).or(&Config::built_in())
+        let config = match self.own_config(scope) {
+            Some(own) => self.own_config("").into_iter().fold(own.clone(), Config::or_options),
+            None => {
+                let wider = self.own_config(subject::split(scope).0).or(self.own_config(GLOBAL_CONTEXT));
+                let mut config = wider.cloned().unwrap_or_default();
+                config.alias = None;
+                config
+            }
+        };
+        // Unlike in Confluent's registry, setting an option does not change the level.
+        let wider = [subject::split(scope).0, GLOBAL_CONTEXT];
+        let level = wider.into_iter().find_map(|it| self.own_config(it)?.own_level());
+        config.or_level(level.unwrap_or(self.default_level))
+    }
+
+    /// Keeps the meaning of a config from Confluent's registry, in which a missing level is the default one.
+    pub(crate) fn complete_foreign(&self, change: &mut Change) {
+        if let Change::Config(_, config) = change {
+            **config = std::mem::take(&mut **config).or_level(self.default_level);
+        }
     }
 
     /// The subject for which this name stands.

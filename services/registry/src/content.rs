@@ -25,6 +25,12 @@ pub(crate) struct Extras {
     pub(crate) rule_set: Option<RuleSet>,
 }
 
+impl Extras {
+    pub(crate) fn has_contract(&self) -> bool {
+        self.metadata.is_some() || self.rule_set.is_some()
+    }
+}
+
 static NO_EXTRAS: Extras = Extras { references: Vec::new(), metadata: None, rule_set: None };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +46,8 @@ pub(crate) struct Content {
 
 impl Content {
     pub(crate) fn new(format: Format, text: &str, extras: Extras) -> Content {
-        let (metadata, rule_set) =
-            (extras.metadata.as_ref().map(to_json), extras.rule_set.as_ref().map(to_json));
+        let metadata = extras.metadata.as_ref().map(to_json);
+        let rule_set = extras.rule_set.as_ref().map(to_json);
         let parse = |text: &Option<String>| json::parse(text.as_ref()?, Comments::Rejected).ok();
         let references = extras.references.iter();
         let hashed = references.clone().map(|it| GuidReference {
@@ -93,7 +99,7 @@ pub(crate) struct Fields<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) schema_type: Option<&'static str>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    references: &'a [Reference],
+    pub(crate) references: &'a [Reference],
     #[serde(skip_serializing_if = "Option::is_none")]
     metadata: Option<&'a Metadata>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -4,6 +4,7 @@
 //! therefore write, and no id is given to two schemas.
 
 mod api;
+mod cache;
 mod catalog;
 mod content;
 mod contract;

@@ -1,56 +1,22 @@
-//! Parses schemas together with their references, and keeps the recently used ones.
+//! Parses schemas together with their references.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use host::{Clock, Instant, Mutex};
+use host::{Clock, Instant};
 use schemas::limits::{REFERENCES_MAX, SCHEMA_WITH_REFERENCES_BYTES_MAX};
 use schemas::{Format, Origin, Schema, SchemaError};
 
+use crate::cache::ParsedCache;
 use crate::catalog::Wanted;
 use crate::content::{Reference, StoredSchema};
 use crate::topic::SharedState;
 use crate::{RegistryError, subject};
 
-const CACHED_SCHEMAS_MAX: usize = 256;
-/// The size of the cached schemas' texts. The newest schema stays even if it is larger.
-const CACHED_TEXT_BYTES_MAX: usize = 4 << 20;
-
-struct Cached {
-    stored: Arc<StoredSchema>,
-    parsed: Arc<Schema>,
-    text_bytes: usize,
-}
-
-/// The most recently used schema comes first.
-#[derive(Default)]
-pub(crate) struct ParsedCache(Mutex<VecDeque<Cached>>);
-
-impl ParsedCache {
-    pub(crate) fn get(&self, stored: &Arc<StoredSchema>) -> Option<Arc<Schema>> {
-        let mut entries = self.0.lock_anyway();
-        let at = entries.iter().position(|entry| Arc::ptr_eq(&entry.stored, stored))?;
-        let entry = entries.remove(at)?;
-        let parsed = Arc::clone(&entry.parsed);
-        entries.push_front(entry);
-        Some(parsed)
-    }
-
-    fn insert(&self, entry: Cached) {
-        let mut entries = self.0.lock_anyway();
-        entries.push_front(entry);
-        let mut total = 0;
-        let fitting = entries.iter().take(CACHED_SCHEMAS_MAX).take_while(|entry| {
-            total += entry.text_bytes;
-            total <= CACHED_TEXT_BYTES_MAX
-        });
-        let count = fitting.count().max(1);
-        let evicted = entries.split_off(count);
-        // Freeing a large schema takes long, and threads that serve clients use this lock.
-        drop(entries);
-        drop(evicted);
-    }
-}
+/// The memory of the smallest schema in a cache.
+const ENTRY_BYTES: usize = 2 << 10;
+/// A short text counts as this long, because its compiled patterns can be large.
+const TEXT_BYTES_MIN: usize = 16 << 10;
 
 /// For one job on a worker. It locks the catalog only to find a reference.
 pub(crate) struct Parser {
@@ -77,12 +43,27 @@ impl Parser {
         if let Some(parsed) = self.cache.get(stored) {
             return Ok(parsed);
         }
+        let (parsed, text_bytes) = self.parse_stored(stored)?;
+        Ok(self.cache.insert(stored, parsed, text_bytes.max(TEXT_BYTES_MIN)))
+    }
+
+    /// Like `stored`, but the result can only check payloads, and is kept in `cache`.
+    pub(crate) fn for_checks(
+        &self,
+        stored: &Arc<StoredSchema>,
+        cache: &ParsedCache,
+    ) -> Result<Arc<Schema>, RegistryError> {
+        if let Some(parsed) = cache.get(stored) {
+            return Ok(parsed);
+        }
+        let (mut parsed, _) = self.parse_stored(stored)?;
+        let size_bytes = parsed.shrink_to_checks();
+        Ok(cache.insert(stored, parsed, ENTRY_BYTES + size_bytes))
+    }
+
+    fn parse_stored(&self, stored: &StoredSchema) -> Result<(Schema, usize), RegistryError> {
         let references = &stored.content.extras().references;
-        let (parsed, text_bytes) =
-            self.parse(stored.format(), stored.text(), (&stored.context, references), Origin::Stored)?;
-        let parsed = Arc::new(parsed);
-        self.cache.insert(Cached { stored: Arc::clone(stored), parsed: Arc::clone(&parsed), text_bytes });
-        Ok(parsed)
+        self.parse(stored.format(), stored.text(), (&stored.context, references), Origin::Stored)
     }
 
     /// Also returns the size of all texts.

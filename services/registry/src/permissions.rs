@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use metadata::Acls;
-use metadata::acls::{Authorizer, Requester, authorize};
+use metadata::acls::{Authorizer, Requester, authorize, services};
 use wire::{Operation, Principal, Resource};
 
+use crate::catalog::Catalog;
 use crate::{RegistryContext, RegistryError, subject};
 
 #[derive(Clone)]
@@ -25,6 +26,11 @@ impl Permissions {
     /// Describe follows from Read and Write, so consumers and producers have it.
     pub(crate) fn may_read(&self, subject: &str) -> bool {
         self.allows(Operation::Describe, Resource::topic(subject::topic_of(subject)))
+    }
+
+    /// A readable schema is useless without the versions that it references, so they are readable too.
+    pub(crate) fn may_read_version(&self, catalog: &Catalog, subject: &str, number: i32) -> bool {
+        self.may_read(subject) || catalog.is_needed_by(subject, number, |referrer| self.may_read(referrer))
     }
 
     pub(crate) fn check_subject(&self, operation: Operation, subject: &str) -> Result<(), RegistryError> {
@@ -55,16 +61,25 @@ impl Permissions {
         let requester = Requester { principal: &self.user, address: self.address };
         self.context.authorizer == Authorizer::None
             || authorize(&self.acls, &self.context.authorizer, requester, operation, resource)
+                && !self.is_excluded(operation)
+    }
+
+    fn is_excluded(&self, operation: Operation) -> bool {
+        let requester = Requester { principal: &self.user, address: self.address };
+        services::is_denied(&self.acls, &self.context.authorizer, requester, operation, services::REGISTRY)
     }
 
     fn check(&self, operation: Operation, resource: Resource<'_>, target: &str) -> Result<(), RegistryError> {
         if self.allows(operation, resource) {
             return Ok(());
         }
-        let (name, resource) =
-            (operation.name(), format!("{}:{}", resource.resource_type.name(), resource.name));
-        let message =
-            format!("User is denied operation {name} {target}: {} needs an ACL for {resource}", self.user);
+        let name = operation.name();
+        let resource = format!("{}:{}", resource.resource_type.name(), resource.name);
+        let cause = match self.is_excluded(operation) {
+            true => format!("has a DENY ACL for TOPIC:{}", services::REGISTRY),
+            false => format!("needs an ACL for {resource}"),
+        };
+        let message = format!("User is denied operation {name} {target}: {} {cause}", self.user);
         self.audit_refusal(operation, resource);
         Err(RegistryError::denied(message))
     }

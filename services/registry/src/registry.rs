@@ -11,19 +11,25 @@ use host::{Host, Instant};
 use metadata::acls::Authorizer;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use schemas::Schema;
+use schemas::compatibility::Level;
 use schemas::framing::SchemaId;
 use security::AuditLog;
 use tokio::sync::Semaphore;
 use wire::{BoxFuture, Principal};
 
+use crate::cache::ParsedCache;
 use crate::catalog::Catalog;
-use crate::parser::{ParsedCache, Parser};
+use crate::parser::Parser;
 use crate::permissions::Permissions;
 use crate::topic::{Follower, SharedState, TOPIC, Writer};
 use crate::workers::{Threads, Workers};
 use crate::{RegistryError, StoredSchema, api, subject};
 
 const WORKERS: usize = 2;
+/// The texts of the parsed schemas that the REST API keeps, with their references.
+const CACHED_TEXT_BYTES_MAX: usize = 4 << 20;
+/// The memory of the schemas that validation keeps.
+const VALIDATION_BYTES_MAX: usize = 512 << 20;
 const WAITING_CHANGES_MAX: usize = 1024;
 /// How long a request waits for the newest records if the ones in memory are not enough.
 pub(crate) const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
@@ -46,6 +52,8 @@ pub struct RegistryContext {
     pub audit_log: Option<Arc<AuditLog>>,
     /// Whether this node has `weir.registry.address`.
     pub is_served: bool,
+    /// `weir.registry.compatibility.level`
+    pub default_level: Level,
     pub threads: Threads,
 }
 
@@ -59,6 +67,8 @@ pub struct Registry {
     /// Producers wait for these, so they do not queue behind the requests of the REST API.
     validation_workers: Workers,
     cache: Arc<ParsedCache>,
+    /// Requests of the REST API do not evict the schemas of producers.
+    validation_cache: Arc<ParsedCache>,
     /// Limits the changes that wait for their turn.
     pub(crate) changes: Arc<Semaphore>,
 }
@@ -66,7 +76,9 @@ pub struct Registry {
 impl Registry {
     /// Starts no task and opens no connection. `connect` creates a client with the rights of the node.
     pub fn new(host: &Host, context: RegistryContext, connect: impl Fn() -> admin::Client) -> Arc<Registry> {
-        let (context, state) = (Arc::new(context), SharedState::default());
+        let context = Arc::new(context);
+        let state = SharedState::default();
+        state.write().catalog = Catalog::new(context.default_level);
         // A broker responds in order, so reads have their own connections.
         let follower = Arc::new(Follower::new(host, &context, connect().cluster, &state));
         Arc::new(Registry {
@@ -74,7 +86,8 @@ impl Registry {
             writer: Writer::new(&context, connect(), &follower, &state),
             workers: Workers::new(host, context.threads, WORKERS),
             validation_workers: Workers::new(host, context.threads, 1),
-            cache: Arc::default(),
+            cache: ParsedCache::new(CACHED_TEXT_BYTES_MAX),
+            validation_cache: ParsedCache::new(VALIDATION_BYTES_MAX),
             changes: Arc::new(Semaphore::new(WAITING_CHANGES_MAX)),
             follower,
             context,
@@ -105,7 +118,8 @@ impl Registry {
     /// The schema, if the subject has a version with this id. Soft-deleted versions count. Reads only memory.
     pub fn find(&self, subject: &str, id: SchemaId) -> Option<Arc<StoredSchema>> {
         let state = self.state.read();
-        let (catalog, subject) = (&state.catalog, state.catalog.resolve_alias(subject.to_owned()));
+        let catalog = &state.catalog;
+        let subject = state.catalog.resolve_alias(subject.to_owned());
         let mut schemas = with_id(catalog, subject::split(&subject).0, id).filter(|_| state.is_loaded);
         schemas.find(|schema| catalog.version_with(&subject, schema).is_some()).cloned()
     }
@@ -127,18 +141,21 @@ impl Registry {
         self.follower.catch_up(self.after(CATCH_UP_WAIT)).await
     }
 
+    /// The schema after `Schema::shrink_to_checks`.
     /// Parses on another thread, and caches the result even if the future is dropped.
     pub async fn parsed(&self, schema: &Arc<StoredSchema>) -> Result<Arc<Schema>, RegistryError> {
         if let Some(parsed) = self.parsed_now(schema) {
             return Ok(parsed);
         }
-        let (parser, schema) = (self.parser(), Arc::clone(schema));
-        self.validation_workers.run(move || parser().stored(&schema)).await
+        let parser = self.parser();
+        let schema = Arc::clone(schema);
+        let cache = Arc::clone(&self.validation_cache);
+        self.validation_workers.run(move || parser().for_checks(&schema, &cache)).await
     }
 
     /// The result of `parsed`, if it is in the cache.
     pub fn parsed_now(&self, schema: &Arc<StoredSchema>) -> Option<Arc<Schema>> {
-        self.cache.get(schema)
+        self.validation_cache.get(schema)
     }
 
     /// Runs a job that parses schemas.
@@ -152,7 +169,9 @@ impl Registry {
 
     /// The time limit starts when the job creates the parser.
     fn parser(&self) -> impl FnOnce() -> Parser + Send + 'static {
-        let (state, cache, clock) = (self.state.clone(), Arc::clone(&self.cache), self.host.clock().clone());
+        let state = self.state.clone();
+        let cache = Arc::clone(&self.cache);
+        let clock = self.host.clock().clone();
         move || Parser { state, cache, deadline: clock.now() + JOB_TIME_MAX, clock }
     }
 

@@ -16,7 +16,7 @@ pub(crate) const LEVEL_FIELD: &str = "compatibilityLevel";
 pub(crate) struct Config {
     pub(crate) alias: Option<String>,
     pub(crate) normalize: Option<bool>,
-    validate_fields: Option<bool>,
+    pub(crate) validate_fields: Option<bool>,
     pub(crate) validate_new_schemas: Option<bool>,
     validate_rules: Option<bool>,
     compatibility_level: Option<String>,
@@ -29,10 +29,6 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    pub(crate) fn built_in() -> Config {
-        Config { compatibility_level: Some(Level::default().name().to_owned()), ..Config::default() }
-    }
-
     /// The fields that are set.
     pub(crate) fn to_map(&self) -> Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
@@ -42,30 +38,31 @@ impl Config {
         fields
     }
 
-    /// Takes the fields that this config lacks from a wider scope. An alias is not inherited.
-    pub(crate) fn or(self, wider: &Config) -> Config {
+    /// Takes the options that this config lacks from a wider scope, but no level, metadata, rules or alias.
+    pub(crate) fn or_options(self, wider: &Config) -> Config {
         Config {
-            alias: self.alias,
             normalize: self.normalize.or(wider.normalize),
             validate_fields: self.validate_fields.or(wider.validate_fields),
             validate_new_schemas: self.validate_new_schemas.or(wider.validate_new_schemas),
             validate_rules: self.validate_rules.or(wider.validate_rules),
-            compatibility_level: self.compatibility_level.or_else(|| wider.compatibility_level.clone()),
             compatibility_policy: self.compatibility_policy.or_else(|| wider.compatibility_policy.clone()),
             compatibility_group: self.compatibility_group.or_else(|| wider.compatibility_group.clone()),
-            default_metadata: self.default_metadata.or_else(|| wider.default_metadata.clone()),
-            override_metadata: self.override_metadata.or_else(|| wider.override_metadata.clone()),
-            default_rule_set: self.default_rule_set.or_else(|| wider.default_rule_set.clone()),
-            override_rule_set: self.override_rule_set.or_else(|| wider.override_rule_set.clone()),
+            ..self
         }
     }
 
     /// Confluent's clients expect a level in every config.
-    pub(crate) fn or_level(self, wider: &Config) -> Config {
-        Config {
-            compatibility_level: self.compatibility_level.or_else(|| wider.compatibility_level.clone()),
-            ..self
-        }
+    pub(crate) fn or_level(mut self, level: Level) -> Config {
+        self.compatibility_level.get_or_insert_with(|| level.name().to_owned());
+        self
+    }
+
+    /// Whether the config adds metadata or rules to new versions.
+    pub(crate) fn has_contract(&self) -> bool {
+        self.default_metadata.is_some()
+            || self.override_metadata.is_some()
+            || self.default_rule_set.is_some()
+            || self.override_rule_set.is_some()
     }
 
     /// Applies the body of a request. Absent fields stay, and `null` removes a field.
@@ -95,9 +92,6 @@ impl Config {
                 "Invalid compatibility policy. Valid values are strict, lenient",
             ));
         }
-        if update.get("validateFields") == Some(&Value::Bool(true)) {
-            return Err(RegistryError::not_permitted("Weir does not support validateFields"));
-        }
         [&config.default_rule_set, &config.override_rule_set]
             .into_iter()
             .flatten()
@@ -111,7 +105,11 @@ impl Config {
     }
 
     pub(crate) fn level(&self) -> Level {
-        self.compatibility_level.as_deref().and_then(Level::from_name).unwrap_or_default()
+        self.own_level().unwrap_or_default()
+    }
+
+    pub(crate) fn own_level(&self) -> Option<Level> {
+        self.compatibility_level.as_deref().and_then(Level::from_name)
     }
 
     pub(crate) fn policy(&self) -> Policy {

@@ -67,7 +67,7 @@ pub(crate) fn check_scope(subject: &str) -> Result<(), RegistryError> {
 /// Checks a name that may get versions.
 pub(crate) fn check(subject: &str) -> Result<(), RegistryError> {
     match split(subject) {
-        (GLOBAL_CONTEXT, _) | (_, "" | "*") => Err(RegistryError::invalid_subject(subject)),
+        (GLOBAL_CONTEXT, _) | (_, "") => Err(RegistryError::invalid_subject(subject)),
         _ => check_scope(subject),
     }
 }

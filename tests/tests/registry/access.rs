@@ -84,6 +84,55 @@ fn subjects_follow_the_acls_of_their_topics() {
 }
 
 #[test]
+fn only_the_versions_that_a_readable_schema_references_are_readable_too() {
+    let api = Api::on_free_port();
+    let cluster = Secured::start(1, &[&api.setting()]);
+    let [user, operator] = ["user", "operator"].map(|name| {
+        cluster.set_user(name, PASSWORD);
+        as_user(&api, name, PASSWORD)
+    });
+    allow(&cluster, "user", "--operation write --topic orders");
+    allow(&cluster, "operator", "--operation all --topic *");
+    let titled = |title: &str| json!({"schemaType": "JSON", "schema": json!({"title": title}).to_string()});
+    let using = |subject: &str, version: i32| {
+        let references = json!([{"name": subject, "subject": subject, "version": version}]);
+        json!({"schemaType": "JSON", "schema": json!({"$ref": subject}).to_string(), "references": references})
+    };
+    WAIT.until("the last ACL applies", || {
+        operator.post("/subjects/money/versions", &titled("shared")).status == 200
+    });
+    operator.post("/subjects/money/versions", &titled("secret")).id();
+    operator.post("/subjects/:.c:money/versions", &titled("secret")).id();
+    operator.post("/subjects/price/versions", &using("money", 1)).id();
+    user.get("/subjects/money/versions/1").error(40301);
+    operator.post("/subjects/orders-value/versions", &using("price", 1)).id();
+
+    for path in ["/subjects/price/versions/latest", "/subjects/money/versions/1", "/schemas/ids/1"] {
+        user.get(path).ok();
+    }
+    assert_eq!(user.post("/subjects/price", &using("money", 1)).id(), 3);
+    user.post("/subjects/orders-value/versions", &using("money", 1)).id();
+    user.post("/subjects/money", &titled("secret")).error(40403);
+    operator.put("/config/orders-key", &json!({"alias": ":.c:orders-key"})).ok();
+    for denied in [
+        user.get("/subjects/money/versions/2"),
+        user.get("/subjects/money/versions/3"),
+        user.get("/subjects/money/versions/latest"),
+        user.get("/subjects/:.c:money/versions/1"),
+        user.get("/schemas/ids/2"),
+        user.post("/subjects/absent", &titled("shared")),
+        user.post("/subjects/money/versions", &titled("new")),
+        user.post("/subjects/orders-value/versions", &using("money", 2)),
+        user.post("/subjects/orders-value/versions", &using("money", -1)),
+        user.post("/subjects/orders-value/versions?force=true", &avro(r#""int""#)),
+        user.post("/compatibility/subjects/orders-key/versions", &using("money", 1)),
+    ] {
+        denied.error(40301);
+    }
+    assert_eq!(user.get("/subjects").ok(), json!(["orders-value"]));
+}
+
+#[test]
 fn security_init_serves_the_registry_with_https() {
     let api = Api::on_free_port();
     let cluster = Secured::start_with(1, &["--schema-registry"], &[&api.setting()]);

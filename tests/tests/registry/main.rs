@@ -6,8 +6,10 @@ mod avro_library;
 mod bad_input;
 mod compatibility;
 mod failover;
+mod matching;
 mod migration;
 mod records;
+mod responses;
 mod restore;
 #[allow(dead_code)]
 #[path = "../../../schemas/src/seeded.rs"]

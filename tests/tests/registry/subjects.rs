@@ -22,7 +22,10 @@ fn register(api: &Api, subject: &str, doc: &str) -> i32 {
 fn equal_schemas_share_their_id_and_guid() {
     let (node, api) = support::start(&[]);
     assert_eq!(api.get("/subjects").ok(), json!([]));
-    assert!(!weir(&node.bootstrap(), "topic list").out().contains(SCHEMAS), "a read creates no topic");
+    assert!(
+        !weir(&node.bootstrap(), "topic list --internal").out().contains(SCHEMAS),
+        "a read creates no topic"
+    );
     let registered = api.post("/subjects/a/versions?normalize=False", &avro(r#"{"type": "string"}"#));
     assert_eq!((registered.id(), &registered.ok()["guid"]), (1, &json!(STRING_GUID)));
     for path in ["/schemas/ids/1", &format!("/schemas/guids/{STRING_GUID}"), "/subjects/a/versions/-1"] {
@@ -298,7 +301,7 @@ fn aliases_a_null_mode_quoted_booleans_and_the_version_are_served() {
     let config = api.put("/config/new", &json!({"normalize": "true", "compatibilityGroup": "true"})).ok();
     assert_eq!(config, json!({"normalize": true, "compatibilityGroup": "true"}));
     api.put("/config/new", &json!({"normalize": "yes"})).error(400);
-    api.put("/config/new", &json!({"validateFields": "true"})).error(42205);
+    assert_eq!(api.put("/config/new", &json!({"validateFields": "true"})).ok()["validateFields"], true);
 
     api.put("/mode/new", &json!({"mode": "READONLY"})).ok();
     api.put("/mode/new", &json!({})).error(42204);

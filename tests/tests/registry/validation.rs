@@ -184,3 +184,19 @@ fn a_cluster_without_a_registry_refuses_validation() {
     cli.run("config set topic t weir.value.schema.payload.validation=false").out();
     WAIT.until_value("validation is off", || produce(&node, "t", &text), |it| *it == Outcome::Written);
 }
+
+#[test]
+fn the_log_has_the_reasons_of_rejections_at_a_limited_rate() {
+    let (node, api) = support::start(&[]);
+    let id = api.register("noisy-value", "JSON", r#"{"additionalProperties":{"type":"string"}}"#);
+    for topic in ["noisy", "quiet"] {
+        Cli(node.bootstrap()).run(&format!("topic create {topic} -p 1 -c {PAYLOADS}")).out();
+        for _ in 0..10 {
+            produce(&node, topic, &[framed(id, br#"{"a\nb":1}"#)]).assert_invalid(0, "is invalid");
+        }
+    }
+    WAIT.until("the log has the second topic", || node.log().contains("under the subject quiet-value"));
+    let is_complete =
+        |line: &&str| ["noisy", "client_id", "expected string"].iter().all(|it| line.contains(it));
+    assert_eq!(node.log().lines().filter(is_complete).count(), 3, "{}", node.log());
+}

@@ -53,9 +53,13 @@ impl Produce<'_> {
         };
         let (code, error) = match self.broker.validator.validate(produced, partition.disk()).await {
             Ok(batch) => return Ok(Ok(batch)),
-            Err(ValidationError::Batch(error)) => return Ok(Err(error)),
+            Err(ValidationError::Batch(error)) => {
+                self.broker.validator.log_rejection(&validation.topic, self.cx, &error);
+                return Ok(Err(error));
+            }
             Err(error @ ValidationError::RecordTooLarge { .. }) => {
                 partition.metrics.invalid_schema.inc();
+                self.broker.validator.log_rejection(&validation.topic, self.cx, &error);
                 (ErrorCode::InvalidRecord, error)
             }
             Err(error @ (ValidationError::Unavailable(_) | ValidationError::TimedOut)) => {

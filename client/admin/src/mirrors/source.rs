@@ -33,7 +33,7 @@ pub fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {
 pub struct NotCopied {
     /// The mirror is expected to copy these.
     pub missing: Vec<String>,
-    /// Topics that the mirror skips because local topics have the same names, and a schema registry that it skips.
+    /// Topics that the mirror skips because local topics have the same names, and what it skips of a schema registry.
     pub clashes: Vec<String>,
     /// The mirror has reported a reason, so waiting does not help.
     is_refused: bool,
@@ -142,7 +142,7 @@ async fn not_copied(
     Ok(found)
 }
 
-/// A note if the source has a schema registry that no mirror moves. `there` are the topics of the source.
+/// A note on what the mirror does not move of the source's schema registry. `there` are the topics of the source.
 pub async fn schemas_note(
     client: &Client,
     mirror: &Mirror,
@@ -165,6 +165,11 @@ pub async fn schemas_note(
         Counterpart::Other => Some(format!(
             "the schema registry of the source is not copied, because this cluster has its own {SCHEMAS_TOPIC}: the \
              schema ids in copied records may name other schemas here, unless you imported that registry"
+        )),
+        _ if mirror.has_topic(SCHEMAS_TOPIC) => Some(format!(
+            "{SCHEMAS_TOPIC} does not contain the default compatibility level of the source's registry \
+             (schema.compatibility.level): unless that is BACKWARD, the brokers of this cluster need it as \
+             weir.registry.compatibility.level"
         )),
         _ => None,
     }

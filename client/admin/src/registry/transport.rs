@@ -122,8 +122,13 @@ pub struct HttpOptions {
 
 impl Default for HttpOptions {
     fn default() -> HttpOptions {
-        let (timeout, response_bytes_max) = (Duration::from_secs(10), 64 << 20);
-        HttpOptions { credentials: None, ca_file: None, security: None, timeout, response_bytes_max }
+        HttpOptions {
+            credentials: None,
+            ca_file: None,
+            security: None,
+            timeout: Duration::from_secs(10),
+            response_bytes_max: 64 << 20,
+        }
     }
 }
 
@@ -225,6 +230,8 @@ fn combined(earlier: RegistryError, later: RegistryError) -> RegistryError {
 fn request(method: Method, url: &str, body: Bytes) -> Result<Request<Bytes>, RegistryError> {
     let mut request = Request::builder().method(method).uri(url);
     request = request.header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
+    // Confluent Cloud omits GUIDs without it.
+    request = request.header("confluent-accept-unknown-properties", "true");
     if !body.is_empty() {
         request = request.header(CONTENT_TYPE, MEDIA_TYPE);
     }
@@ -272,7 +279,8 @@ impl Http {
 }
 
 fn to_json(response: &Response<Bytes>) -> Result<Value, RegistryError> {
-    let (status, json) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+    let status = response.status();
+    let json = serde_json::from_slice::<Value>(response.body());
     if status.is_success() {
         let json = if response.body().is_empty() { Ok(Value::Null) } else { json };
         return json.map_err(|_| RegistryError::InvalidResponse("it is not JSON; check the URL"));

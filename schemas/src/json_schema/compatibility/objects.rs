@@ -60,7 +60,7 @@ impl Rules<'_, '_> {
         for (pattern, schema) in &rules.patterns {
             self.comparison.spend(pattern.steps(name) / 4 + 1)?;
             // A pattern that cannot run may match, so its schema must be compatible.
-            if pattern.regex().map_or(true, |regex| regex.is_match(name)) {
+            if pattern.is_match(name, &mut self.comparison.steps_left).unwrap_or(true) {
                 return Ok(Content::Partial(*schema));
             }
         }

@@ -78,8 +78,15 @@ fn patterns_take_bounded_time_and_memory() {
 }
 
 #[test]
-fn a_pattern_that_needs_backtracking_is_registered_but_fails_the_check() {
-    for pattern in ["^(?!a)", r"(a)\\1"] {
+fn backtracking_ends_at_its_budget_and_is_then_no_mismatch() {
+    let problem = problem("{'not':{'pattern':'^(?=a)(a|aa)+$'}}", &format!("'{}b'", "a".repeat(200)));
+    assert!(problem.to_string().contains("needs too many steps"), "{problem}");
+    assert_eq!(check(&parse("{'pattern':'^((?!ab).)*$'}"), &format!("'{}'", "a".repeat(100_000))), Ok(()));
+}
+
+#[test]
+fn a_pattern_with_unknown_syntax_is_registered_but_fails_the_check() {
+    for pattern in ["^(?>a)", r"(a)\\2", r"(?i)(a)\\1"] {
         let schema = format!("{{'not':{{'type':'string','pattern':'{pattern}'}}}}");
         assert_eq!(check(&parse(&schema), "1"), Ok(()));
         assert!(problem(&schema, "'a'").to_string().contains("unsupported feature"));
@@ -93,7 +100,8 @@ fn mutated_schemas_never_panic() {
         'if':{'minItems':2},'then':{'contains':{'maximum':-1.5e3}},'anyOf':[{'not':false},{'required':['a']}]}";
     let mut random = Random(1);
     for (text, payload) in [(ORDER_SCHEMA, ORDER), (modern, "[0.5,[1,{'abC':1}],100]")] {
-        let (original, text) = (parse(text), json(text));
+        let original = parse(text);
+        let text = json(text);
         for _ in 0..1500 {
             let mutated = String::from_utf8_lossy(&random.mutate(text.as_bytes())).into_owned();
             let Ok(schema) = Schema::parse(&mutated, &[], *random.pick(&[Origin::New, Origin::Stored]))
@@ -111,8 +119,9 @@ fn mutated_schemas_never_panic() {
 
 #[test]
 fn mutated_payloads_are_decoded_exactly_if_they_are_json() {
-    let (schema, original, mut random) =
-        (parse(ORDER_SCHEMA), json(&ORDER.replace('ü', r"\u00fc\n")), Random(2));
+    let schema = parse(ORDER_SCHEMA);
+    let original = json(&ORDER.replace('ü', r"\u00fc\n"));
+    let mut random = Random(2);
     for _ in 0..5000 {
         let payload = random.mutate(original.as_bytes());
         let read = |text: &str| crate::json::parse(text, crate::json::Comments::Rejected).ok();

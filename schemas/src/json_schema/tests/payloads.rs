@@ -61,6 +61,21 @@ fn strings_count_characters_and_use_ecma_patterns() {
 }
 
 #[test]
+fn patterns_may_have_look_around_and_backreferences() {
+    assert_rows(&[
+        (r"{'pattern':'^(?![-+.]*$)[+-]?\\d*\\.?\\d*$'}", "'12.50'", "'-.'"),
+        (r"{'pattern':'^(?=.{1,6}$)[a-z]+(\\.[a-z]+)*$'}", "'ab.cde'", "'abc.def'"),
+        (r"{'pattern':'^P(?:\\d+W|(?!.*W)(?=\\d|T\\d)(\\d+D)?(T\\d+H)?)$'}", "'PT1H'", "'P'"),
+        (r"{'pattern':'(?<=ä+b)c(?<!ääbc)\\b'}", "'xäbc'", "'ääbc'"),
+        ("{'pattern':'^(?:(?=a)|b*)*a$'}", "'bba'", "'bb'"),
+        (r"{'pattern':'^(?!x)(a|b)(?<n>.)\\1+\\k<n>$'}", "'b-bb-'", "'b-a-'"),
+        (r"{'pattern':'^(?=(a+?))\\1b'}", "'ab'", "'aab'"),
+        (r"{'pattern':'^(?:(?!(a))|a)\\1b'}", "'ab'", "'aab'"),
+        ("{'patternProperties':{'^(?!x-)':false}}", "{'x-a':1}", "{'a':1}"),
+    ]);
+}
+
+#[test]
 fn arrays_follow_the_keywords_of_their_draft() {
     assert_rows(&[
         ("{'items':{'type':'null'},'additionalItems':false}", "[null,null]", "[null,1]"),
@@ -145,7 +160,8 @@ fn errors_name_the_field() {
 
 #[test]
 fn truncated_and_trailing_data_is_rejected() {
-    let (schema, payload) = (parse("true"), json(r"{'a':[-1.5e+3,true,null,'ü\n\ud83d\ude00'],'b':{}}"));
+    let schema = parse("true");
+    let payload = json(r"{'a':[-1.5e+3,true,null,'ü\n\ud83d\ude00'],'b':{}}");
     for end in 0..payload.len() {
         assert_eq!(
             schema.check(&payload.as_bytes()[..end]).unwrap_err().problem(),
@@ -191,7 +207,9 @@ fn speed_of_check() {
         let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
         statistics.split(' ').next().unwrap().parse::<f64>().unwrap() / 1e9
     };
-    let (schema, payload, count) = (parse(ORDER_SCHEMA), json(ORDER), 500_000);
+    let schema = parse(ORDER_SCHEMA);
+    let payload = json(ORDER);
+    let count = 500_000;
     let start = cpu_seconds();
     for _ in 0..count {
         schema.check(std::hint::black_box(payload.as_bytes())).unwrap();

@@ -90,10 +90,11 @@ impl Validator<'_> {
 
     pub(super) fn is_match(&mut self, pattern: &Pattern, text: &str) -> Outcome<bool> {
         self.spend(if self.is_quick { u64::MAX } else { pattern.steps(text) })?;
-        let cause = match pattern.regex() {
-            Ok(regex) => return Ok(regex.is_match(text)),
+        let cause = match pattern.is_match(text, &mut self.steps_left) {
+            Ok(is_match) => return Ok(is_match),
+            Err(PatternError::TooExpensive) => "needs too many steps",
             Err(PatternError::Malformed) => "is not valid",
-            Err(PatternError::Unsupported) => "uses an unsupported feature, such as look-around",
+            Err(PatternError::Unsupported) => "uses an unsupported feature",
             Err(PatternError::TooLarge) => "is too large",
         };
         let reason = format!("cannot check the value: the pattern {} {cause}", excerpt(&pattern.source));

@@ -1,11 +1,13 @@
 //! The requests that change the registry. Each checks a permission, commits a decision and writes the audit log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use wire::Operation;
 
+use super::audience::Audience;
 use super::reply::SchemaJson;
 use super::request::parse_version;
 use super::{Call, FRESH_WAIT, Outcome, Reply};
@@ -40,7 +42,8 @@ pub(super) async fn register(call: &Call, name: &str) -> Outcome {
         }
         early => early?,
     };
-    let (task_call, subject) = (call.clone(), basis.subject.clone());
+    let task_call = call.clone();
+    let subject = basis.subject.clone();
     let registered =
         detached(call, async move { commit_version(&task_call, &submission, basis, prepared).await });
     reply_with_version(call, &subject, &registered.await?).await
@@ -58,6 +61,10 @@ async fn prepare(
         call.permissions.check_cluster(Operation::Alter)?;
     } else {
         call.permissions.check_subject(Operation::Write, &basis.subject)?;
+    }
+    if submission.is_forced && basis.mode != Mode::Import {
+        // It has the same effect as the level NONE.
+        call.permissions.check_subject(Operation::AlterConfigs, &basis.subject)?;
     }
     if subject::split(&basis.subject).0 != subject::split(named).0 && !submission.extras.references.is_empty()
     {
@@ -113,24 +120,31 @@ async fn reply_with_version(
     subject: &str,
     Registered { id, version, content }: &Registered,
 ) -> Outcome {
+    // Clients from 7.4 on need the metadata and rules that the registry has added.
+    if call.request.audience == Audience::OldJava && !content.extras().has_contract() {
+        return Ok(Reply::json(&json!({"id": id})));
+    }
     let mut json = SchemaJson::of(content);
-    (json.id, json.version) = (Some(*id), Some(*version));
+    json.id = Some(*id);
+    json.version = Some(*version);
     let stored = call.read_now(|catalog| Ok(catalog.schema(subject::split(subject).0, *id).cloned()));
     match stored {
         Ok(Some(schema)) => call.reply_with_schema(&schema, json, false).await,
-        _ => Ok(Reply::json(&json)),
+        _ => Ok(Reply::json(&json.for_audience(call.request.audience))),
     }
 }
 
 pub(super) async fn delete_subject(call: &Call, name: &str) -> Outcome {
-    let (subject, is_permanent) = (deletable_subject(call, name)?, call.request.flag("permanent"));
+    let subject = deletable_subject(call, name)?;
+    let is_permanent = call.request.flag("permanent");
     let requested = json!({"subject": subject, "permanent": is_permanent});
     let decide = move |catalog: &Catalog| deletion::delete_subject(catalog, &subject, is_permanent);
     Ok(Reply::json(&commit(call, ("DeleteSubject", requested), decide).await?))
 }
 
 pub(super) async fn delete_version(call: &Call, name: &str, version: &str) -> Outcome {
-    let (subject, wanted) = (deletable_subject(call, name)?, parse_version(version)?);
+    let subject = deletable_subject(call, name)?;
+    let wanted = parse_version(version)?;
     let is_permanent = call.request.flag("permanent");
     let requested = json!({"subject": subject, "version": version, "permanent": is_permanent});
     let decide = move |catalog: &Catalog| deletion::delete_version(catalog, &subject, wanted, is_permanent);
@@ -149,7 +163,8 @@ fn deletable_subject(call: &Call, name: &str) -> Result<String, RegistryError> {
 }
 
 pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
-    let (scope, update) = (configurable_scope(call, name)?, call.request.config()?);
+    let scope = configurable_scope(call, name)?;
+    let update = call.request.config()?;
     let mut requested = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
     // Metadata and rule sets may be large, and their parameters may be secrets.
     for (name, value) in update.iter().filter(|(_, value)| !value.is_object() && !value.is_array()) {
@@ -157,11 +172,13 @@ pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
             requested[name] = value.clone();
         }
     }
+    let sent: BTreeSet<String> = update.keys().cloned().collect();
     let decide = move |catalog: &Catalog| scopes::update_config(catalog, &scope, &update);
     let mut fields = commit(call, ("UpdateSchemaConfig", requested), decide).await?.to_map();
     if let Some(level) = fields.remove(LEVEL_FIELD) {
         fields.insert("compatibility".to_owned(), level);
     }
+    fields.retain(|name, _| call.request.audience != Audience::OldJava || sent.contains(name));
     Ok(Reply::json(&fields))
 }
 
@@ -186,7 +203,8 @@ fn configurable_scope(call: &Call, name: &str) -> Result<String, RegistryError> 
 /// The mode `null` removes the scope's own mode.
 pub(super) async fn set_mode(call: &Call, name: &str) -> Outcome {
     call.permissions.check_cluster(Operation::Alter)?;
-    let (scope, is_forced) = (call.request.subject(name), call.request.flag("force"));
+    let scope = call.request.subject(name);
+    let is_forced = call.request.flag("force");
     subject::check_scope(&scope)?;
     let name = call.request.settings()?.remove("mode");
     if name == Some(Value::Null) {
@@ -211,12 +229,13 @@ pub(super) async fn set_mode(call: &Call, name: &str) -> Outcome {
 
 pub(super) async fn delete_mode(call: &Call, name: &str) -> Outcome {
     call.permissions.check_cluster(Operation::Alter)?;
-    let (scope, is_recursive) = (call.request.subject(name), call.request.flag("recursive"));
+    let scope = call.request.subject(name);
+    let is_recursive = call.request.flag("recursive");
     let requested = json!({"subject": scope, "recursive": is_recursive});
     let deleted = commit(call, ("DeleteSchemaMode", requested), move |catalog| {
         scopes::delete_mode(catalog, &scope, is_recursive)
     });
-    Ok(Reply::json(&json!({"mode": deleted.await?.name()})))
+    Ok(Reply::json(&json!({"mode": deleted.await?.map(Mode::name)})))
 }
 
 pub(super) async fn delete_context(call: &Call, name: &str) -> Outcome {

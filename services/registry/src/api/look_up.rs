@@ -29,7 +29,11 @@ impl Call {
             _ => self.registry.workers.run(move || request.submission()).await?,
         };
         for reference in &submission.extras.references {
-            self.permissions.check_read(&subject::qualify(subject::split(subject).0, &reference.subject))?;
+            let target = subject::qualify(subject::split(subject).0, &reference.subject);
+            if !self.permissions.may_read(&target) {
+                // The version -1 is denied, because the latest version can change after this check.
+                Box::pin(self.referenced_version(target, Wanted::Number(reference.version))).await?;
+            }
         }
         Ok(Arc::new(submission))
     }
@@ -40,8 +44,17 @@ impl Call {
         (name, submission): (&str, &Arc<Submission>),
         job: impl FnOnce(&Parser, Basis, &Submission) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
-        let basis = self
-            .read_now(|catalog| Ok(Basis::of(catalog, &self.readable_subject(catalog, name)?, submission)))?;
+        let basis = self.read_now(|catalog| {
+            let subject = self.readable_subject(catalog, name)?;
+            // An alias can lead to another context, in which the references name other versions.
+            for reference in &submission.extras.references {
+                let target = subject::qualify(subject::split(&subject).0, &reference.subject);
+                if !self.permissions.may_read_version(catalog, &target, reference.version) {
+                    self.permissions.check_read(&target)?;
+                }
+            }
+            Ok(Basis::of(catalog, &subject, submission))
+        })?;
         let submission = Arc::clone(submission);
         self.registry.with_parser(move |parser| job(parser, basis, &submission)).await
     }
@@ -49,7 +62,9 @@ impl Call {
 
 pub(super) async fn look_up(call: &Call, name: &str) -> Outcome {
     let subject = call.request.subject(name);
-    call.permissions.check_read(&subject)?;
+    if !call.permissions.may_read(&subject) {
+        return Box::pin(look_up_reference(call, subject)).await;
+    }
     let submission = call.submission(&subject).await?;
     let with_deleted = call.request.flag("deleted");
     let find = || {
@@ -66,6 +81,28 @@ pub(super) async fn look_up(call: &Call, name: &str) -> Outcome {
         Ok(found) if !found.1.is_deleted => found,
         _ => call.fresh(find).await?,
     };
+    call.reply_with_schema(&version.schema, SchemaJson::of_version(&subject, &version), false).await
+}
+
+/// A serializer looks up each import. In a hidden subject, it finds only the versions that readable schemas reference.
+async fn look_up_reference(call: &Call, subject: String) -> Outcome {
+    let name = subject.clone();
+    let readable = call.scan(move |call, catalog| {
+        let mut versions = catalog.versions(&name).to_vec();
+        versions.retain(|it| call.permissions.may_read_version(catalog, &name, it.number));
+        Ok(versions)
+    });
+    let versions = readable.await?;
+    if versions.is_empty() {
+        call.permissions.check_read(&subject)?;
+    }
+    let submission = call.submission(&subject).await?;
+    let basis =
+        call.read_now(|catalog| Ok(Basis { versions, ..Basis::of(catalog, &subject, &submission) }))?;
+    let with_deleted = call.request.flag("deleted");
+    let found =
+        call.registry.with_parser(move |parser| find_in_subject(parser, basis, &submission, with_deleted));
+    let (subject, version) = found.await?;
     call.reply_with_schema(&version.schema, SchemaJson::of_version(&subject, &version), false).await
 }
 
@@ -124,13 +161,14 @@ fn find_in_subject(
         return Err(RegistryError::no_match());
     }
     let candidate = Candidate::parse(parser, &basis, submission, Origin::Stored)?;
-    let version = candidate.find(parser, &basis, versions)?.ok_or_else(RegistryError::no_match)?.clone();
+    let version = candidate.look_up(parser, &basis, versions)?.ok_or_else(RegistryError::no_match)?.clone();
     Ok((basis.subject, version))
 }
 
 /// Without a version, it compares as a registration would.
 pub(super) async fn compatibility(call: &Call, name: &str, version: Option<&str>) -> Outcome {
-    let (subject, wanted) = (call.request.subject(name), version.map(parse_version).transpose()?);
+    let subject = call.request.subject(name);
+    let wanted = version.map(parse_version).transpose()?;
     call.permissions.check_read(&subject)?;
     let submission = call.submission(&subject).await?;
     let check =

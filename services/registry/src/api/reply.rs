@@ -6,14 +6,15 @@ use std::sync::Arc;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use bytes::Bytes;
-use schemas::Format;
 use serde::Serialize;
 use serde_json::json;
 
+use super::audience::Audience;
 use super::{Call, Outcome};
 use crate::catalog::Version;
-use crate::content::{Content, Fields, to_json};
-use crate::{RegistryError, StoredSchema};
+use crate::content::{Content, Fields, Reference, to_json};
+use crate::parser::Parser;
+use crate::{RegistryError, StoredSchema, subject};
 
 const CONTENT_TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
@@ -51,6 +52,7 @@ impl Reply {
     pub(super) fn list_of_versions(
         versions: Vec<(Arc<str>, Version)>,
         aliases: BTreeMap<String, Vec<String>>,
+        audience: Audience,
     ) -> Reply {
         let mut items = versions.into_iter().enumerate();
         let next_chunk = move || {
@@ -61,7 +63,7 @@ impl Reply {
                 chunk.extend((at > 0).then_some(b','));
                 let mut json = SchemaJson::of_version(&subject, &version);
                 json.aliases = aliases.get(&*subject);
-                chunk.extend(to_json(&json).as_bytes());
+                chunk.extend(to_json(&json.for_audience(audience)).as_bytes());
             }
             (!chunk.is_empty()).then(|| chunk.into())
         };
@@ -107,20 +109,23 @@ pub(super) struct SchemaJson<'a> {
     pub(super) version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<i32>,
-    guid: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guid: Option<String>,
     #[serde(flatten)]
     fields: Fields<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    deleted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ts: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     aliases: Option<&'a Vec<String>>,
 }
 
 impl<'a> SchemaJson<'a> {
     pub(super) fn of(content: &'a Content) -> SchemaJson<'a> {
-        let guid = content.guid.to_string();
+        let guid = Some(content.guid.to_string());
         SchemaJson {
             subject: None,
             version: None,
@@ -128,7 +133,8 @@ impl<'a> SchemaJson<'a> {
             guid,
             fields: content.fields(),
             max_id: None,
-            deleted: false,
+            ts: None,
+            deleted: None,
             aliases: None,
         }
     }
@@ -138,8 +144,19 @@ impl<'a> SchemaJson<'a> {
             subject: Some(subject),
             version: Some(version.number),
             id: Some(version.schema.id),
-            deleted: version.is_deleted,
-            ..SchemaJson::of(&version.schema.content)
+            ..SchemaJson::of(&version.schema.content).with_state(version)
+        }
+    }
+
+    pub(super) fn with_state(self, version: &Version) -> SchemaJson<'a> {
+        SchemaJson { ts: Some(version.time_ms), deleted: Some(version.is_deleted), ..self }
+    }
+
+    pub(super) fn for_audience(self, audience: Audience) -> SchemaJson<'a> {
+        match audience {
+            Audience::Tolerant => self,
+            Audience::Other => SchemaJson { ts: None, deleted: self.deleted.filter(|it| *it), ..self },
+            Audience::OldJava => SchemaJson { guid: None, ts: None, deleted: None, ..self },
         }
     }
 }
@@ -152,17 +169,31 @@ impl Call {
         json: SchemaJson<'_>,
         only_text: bool,
     ) -> Outcome {
-        let formatted = match (schema.format(), self.request.parameter("format").unwrap_or_default()) {
-            (Format::Protobuf, "serialized") => {
-                let schema = Arc::clone(schema);
-                self.registry.with_parser(move |parser| Ok(parser.stored(&schema)?.serialized_text())).await?
-            }
-            _ => None,
-        };
+        let formatted =
+            match self.request.parameter("format").filter(|form| schema.format().forms().contains(form)) {
+                Some(form) => {
+                    let schema = Arc::clone(schema);
+                    let form = form.to_owned();
+                    let print = move |parser: &Parser| {
+                        parser.stored(&schema)?.formatted_text(&form).map_err(RegistryError::invalid_schema)
+                    };
+                    self.registry.with_parser(print).await?
+                }
+                None => None,
+            };
         let text = formatted.as_deref().unwrap_or(schema.text());
-        Ok(match only_text {
-            true => Reply::text(text.to_owned()),
-            false => Reply::json(&SchemaJson { fields: json.fields.with_text(text), ..json }),
-        })
+        if only_text {
+            return Ok(Reply::text(text.to_owned()));
+        }
+        let qualify = |it: &Reference| Reference {
+            subject: subject::qualify(&schema.context, &it.subject),
+            ..it.clone()
+        };
+        let is_qualified =
+            self.request.parameter("referenceFormat") == Some("qualified") && !schema.context.is_empty();
+        let qualified = is_qualified.then(|| Vec::from_iter(json.fields.references.iter().map(qualify)));
+        let mut fields = json.fields.with_text(text);
+        fields.references = qualified.as_deref().unwrap_or(fields.references);
+        Ok(Reply::json(&SchemaJson { fields, ..json }.for_audience(self.request.audience)))
     }
 }

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::audience::Audience;
 use crate::catalog::Wanted;
 use crate::content::{Extras, Reference};
 use crate::contract::{RuleSet, or_default};
@@ -24,7 +25,8 @@ pub(super) struct Request {
     /// Decoded, and without the prefix `/contexts/NAME`.
     pub(super) segments: Vec<String>,
     /// The context that this prefix names.
-    pub(super) context: String,
+    pub(super) context: Option<String>,
+    pub(super) audience: Audience,
     parameters: Vec<(String, String)>,
     pub(super) body: Bytes,
 }
@@ -68,19 +70,27 @@ impl Request {
         let mut segments: Vec<String> = segments
             .collect::<Result<_, _>>()
             .map_err(|_| RegistryError::bad_request("The path is not UTF-8"))?;
-        let mut context = String::new();
+        let mut context = None;
         if segments.len() > 2 && segments[0] == "contexts" {
-            context = subject::context_named(&segments[1]);
+            context = Some(subject::context_named(&segments[1]));
             segments.drain(..2);
         }
         let parameters =
             form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
-        Ok(Request { method: head.method.clone(), segments, context, parameters, body })
+        Ok(Request {
+            method: head.method.clone(),
+            segments,
+            context,
+            audience: Audience::of(&head.headers),
+            parameters,
+            body,
+        })
     }
 
     /// The full name of a subject in the path or in a parameter.
     pub(super) fn subject(&self, name: &str) -> String {
-        if name.starts_with(":*:") { name.to_owned() } else { subject::qualify(&self.context, name) }
+        let context = self.context.as_deref().unwrap_or_default();
+        if name.starts_with(":*:") { name.to_owned() } else { subject::qualify(context, name) }
     }
 
     pub(super) fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
@@ -97,7 +107,8 @@ impl Request {
 
     /// Whether `deleted` and `deletedOnly` select an item.
     pub(super) fn deleted_filter(&self) -> impl Fn(bool) -> bool + use<> {
-        let (with_deleted, only_deleted) = (self.flag("deleted"), self.flag("deletedOnly"));
+        let with_deleted = self.flag("deleted");
+        let only_deleted = self.flag("deletedOnly");
         move |is_deleted| if only_deleted { is_deleted } else { with_deleted || !is_deleted }
     }
 
@@ -188,6 +199,7 @@ impl Request {
             id: id.transpose()?.filter(|id| *id >= 0),
             version: version.transpose()?.filter(|version| *version != 0),
             normalize: self.flag("normalize"),
+            is_forced: self.flag("force"),
         })
     }
 }

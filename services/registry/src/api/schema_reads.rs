@@ -6,40 +6,50 @@ use schemas::Guid;
 use schemas::framing::SchemaId;
 use serde_json::json;
 
+use super::audience::Audience;
 use super::reply::SchemaJson;
 use super::{Call, Outcome, Reply};
 use crate::catalog::{Catalog, Version, Wanted};
 use crate::registry::with_id;
 use crate::{RegistryError, StoredSchema, subject};
 
-/// A schema, with the version that it has in the subject of the request.
+/// A readable version that has the schema.
 struct Found {
-    schema: Arc<StoredSchema>,
-    version: Option<(String, Version)>,
+    version: Version,
+    /// Set if the version is in the subject of the request.
+    subject: Option<String>,
+}
+
+impl Found {
+    fn json(&self, audience: Audience) -> SchemaJson<'_> {
+        let json = SchemaJson::of(&self.version.schema.content);
+        if audience == Audience::Tolerant { json.with_state(&self.version) } else { json }
+    }
 }
 
 pub(super) async fn by_id(call: &Call, id: &str, only_text: bool) -> Outcome {
     let found = find_readable(call, parse_id(id)?).await?;
-    let mut json = SchemaJson::of(&found.schema.content);
-    if let Some((subject, version)) = &found.version {
-        (json.subject, json.version) = (Some(subject.as_str()), Some(version.number));
+    let mut json = found.json(call.request.audience);
+    if found.subject.is_some() && call.request.audience != Audience::OldJava {
+        json.subject = found.subject.as_deref();
+        json.version = Some(found.version.number);
     }
     if call.request.flag("fetchMaxId") {
-        json.max_id = Some(call.read(|catalog| Ok(catalog.max_id(&found.schema.context))).await?);
+        json.max_id = Some(call.read(|catalog| Ok(catalog.max_id(&found.version.schema.context))).await?);
     }
-    call.reply_with_schema(&found.schema, json, only_text).await
+    call.reply_with_schema(&found.version.schema, json, only_text).await
 }
 
 pub(super) async fn by_guid(call: &Call, guid: &str) -> Outcome {
     let found = find_readable(call, parse_guid(guid)?).await?;
-    call.reply_with_schema(&found.schema, SchemaJson::of(&found.schema.content), false).await
+    call.reply_with_schema(&found.version.schema, found.json(call.request.audience), false).await
 }
 
 /// The subjects or the versions that have an id.
 pub(super) async fn uses(call: &Call, id: &str, with_versions: bool) -> Outcome {
     let id = parse_id(id)?;
     call.scan(move |call, catalog| {
-        let schema = find(call, catalog, id)?.ok_or_else(|| call.permissions.deny_schema(id))?.schema;
+        let schema = find(call, catalog, id)?.ok_or_else(|| call.permissions.deny_schema(id))?.version.schema;
         let with_deleted = call.request.flag("deleted");
         let mut uses: Vec<_> = catalog.uses(&schema).collect();
         uses.retain(|(subject, number)| {
@@ -62,7 +72,7 @@ pub(super) async fn ids_of_guid(call: &Call, guid: &str) -> Outcome {
         find(call, catalog, id)?.ok_or_else(|| call.permissions.deny_schema(id))?;
         let schemas = catalog.contexts().flat_map(|context| with_id(catalog, context, id));
         let item = |schema: &Arc<StoredSchema>| json!({"context": subject::context_name(&schema.context), "id": schema.id});
-        Ok(Reply::json(&schemas.filter(|schema| is_readable(call, catalog, schema)).map(item).collect::<Vec<_>>()))
+        Ok(Reply::json(&schemas.filter(|schema| readable_use(call, catalog, schema).is_some()).map(item).collect::<Vec<_>>()))
     })
     .await
 }
@@ -78,10 +88,10 @@ fn parse_guid(text: &str) -> Result<SchemaId, RegistryError> {
 async fn find_readable(call: &Call, id: SchemaId) -> Result<Found, RegistryError> {
     // With a subject, a context that has just got the id takes precedence over the default context.
     let is_final = |found: &Found, catalog: &Catalog| {
-        found.version.is_some()
+        found.subject.is_some()
             || hint(call).is_empty()
             || catalog.contexts().nth(1).is_none()
-            || !found.schema.context.is_empty()
+            || !found.version.schema.context.is_empty()
     };
     if let Ok(Some(found)) =
         call.read_now(|catalog| Ok(find(call, catalog, id)?.filter(|it| is_final(it, catalog))))
@@ -106,10 +116,7 @@ fn find(call: &Call, catalog: &Catalog, id: SchemaId) -> Result<Option<Found>, R
         for subject in catalog.search_path(&hint) {
             let mut schemas = with_id(catalog, subject::split(&subject).0, id);
             if let Some(version) = schemas.find_map(|schema| catalog.version_with(&subject, schema)) {
-                return Ok(Some(Found {
-                    schema: Arc::clone(&version.schema),
-                    version: Some((subject, version.clone())),
-                }));
+                return Ok(Some(Found { version: version.clone(), subject: Some(subject) }));
             }
         }
     }
@@ -117,10 +124,13 @@ fn find(call: &Call, catalog: &Catalog, id: SchemaId) -> Result<Option<Found>, R
     let mut schemas =
         [context].into_iter().chain(others).flat_map(|context| with_id(catalog, context, id)).peekable();
     schemas.peek().ok_or_else(|| RegistryError::no_schema(id))?;
-    let readable = schemas.find(|schema| is_readable(call, catalog, schema));
-    Ok(readable.map(|schema| Found { schema: Arc::clone(schema), version: None }))
+    let readable = schemas.find_map(|schema| readable_use(call, catalog, schema));
+    Ok(readable.map(|version| Found { version: version.clone(), subject: None }))
 }
 
-fn is_readable(call: &Call, catalog: &Catalog, schema: &StoredSchema) -> bool {
-    catalog.uses(schema).any(|(subject, _)| call.permissions.may_read(subject))
+fn readable_use<'a>(call: &Call, catalog: &'a Catalog, schema: &StoredSchema) -> Option<&'a Version> {
+    let (subject, number) = catalog
+        .uses(schema)
+        .find(|(subject, number)| call.permissions.may_read_version(catalog, subject, *number))?;
+    catalog.version(subject, Wanted::Number(*number), true).ok()
 }

@@ -1,5 +1,7 @@
 //! Reads configs, modes and contexts. Every user may read those of a context, because they apply to all its subjects.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::{Call, Outcome, Reply};
@@ -9,7 +11,7 @@ pub(super) async fn config(call: &Call, name: &str) -> Outcome {
     let (scope, inherits) = readable_scope(call, name)?;
     let config = call.read(|catalog| {
         let applied = catalog.config(&scope);
-        let own = catalog.own_config(&scope).map(|own| own.clone().or_level(&applied));
+        let own = catalog.own_config(&scope).map(|own| own.clone().or_level(applied.level()));
         let config = if inherits { Some(applied) } else { own };
         config.ok_or_else(|| {
             RegistryError::new(
@@ -49,7 +51,7 @@ pub(super) async fn contexts(call: &Call) -> Outcome {
     call.scan(|call, catalog| {
         let prefix = call.request.parameter("contextPrefix").unwrap_or_default();
         let names = catalog.contexts().map(subject::context_name).filter(|name| name.starts_with(prefix));
-        Ok(Reply::json(&call.request.page(names)?))
+        Ok(Reply::json(&call.request.page(BTreeSet::from_iter(names))?))
     })
     .await
 }

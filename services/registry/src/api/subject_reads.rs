@@ -11,14 +11,15 @@ use crate::{RegistryError, subject};
 
 /// Whether `subjectPrefix` selects a name that the user may read. Without it, a list of subjects covers all contexts.
 fn selector<'a>(call: &'a Call, default: &str) -> impl Fn(&str) -> bool + use<'a> {
-    let default = if call.request.context.is_empty() { default } else { "" };
+    let default = if call.request.context.is_none() { default } else { "" };
     let prefix = call.request.subject(call.request.parameter("subjectPrefix").unwrap_or(default));
     move |name| subject::has_prefix(name, &prefix) && call.permissions.may_read(name)
 }
 
 /// The selected aliases by the subject for which they stand, if the request asks for them.
 fn selected_aliases(call: &Call, catalog: &Catalog) -> BTreeMap<String, Vec<String>> {
-    let (is_selected, mut aliases) = (selector(call, ""), BTreeMap::<_, Vec<_>>::new());
+    let is_selected = selector(call, "");
+    let mut aliases = BTreeMap::<_, Vec<_>>::new();
     if call.request.flag("aliases") {
         for alias in catalog.aliases().filter(|alias| is_selected(alias)) {
             aliases.entry(catalog.resolve_alias(alias.clone())).or_default().push(alias.clone());
@@ -30,7 +31,8 @@ fn selected_aliases(call: &Call, catalog: &Catalog) -> BTreeMap<String, Vec<Stri
 
 pub(super) async fn subjects(call: &Call) -> Outcome {
     call.scan(|call, catalog| {
-        let (has_prefix, is_selected) = (selector(call, ":*:"), call.request.deleted_filter());
+        let has_prefix = selector(call, ":*:");
+        let is_selected = call.request.deleted_filter();
         let subjects = catalog.subjects().filter(|(name, versions)| {
             has_prefix(name) && is_selected(versions.iter().all(|it| it.is_deleted))
         });
@@ -41,10 +43,11 @@ pub(super) async fn subjects(call: &Call) -> Outcome {
 
 pub(super) async fn schemas(call: &Call) -> Outcome {
     call.scan(|call, catalog| {
-        let (is_selected, rule_type) =
-            (&call.request.deleted_filter(), call.request.parameter("ruleType").filter(|it| !it.is_empty()));
+        let is_selected = &call.request.deleted_filter();
+        let rule_type = call.request.parameter("ruleType").filter(|it| !it.is_empty());
         let only_latest = call.request.flag("latestOnly");
-        let (has_prefix, aliases) = (selector(call, ""), selected_aliases(call, catalog));
+        let has_prefix = selector(call, "");
+        let aliases = selected_aliases(call, catalog);
         let subjects =
             catalog.subjects().filter(|(name, _)| has_prefix(name) || aliases.contains_key(&***name));
         let versions = subjects.flat_map(|(name, versions)| {
@@ -62,7 +65,7 @@ pub(super) async fn schemas(call: &Call) -> Outcome {
         let page = call
             .request
             .page(versions.filter(has_rule).map(|(name, version)| (Arc::clone(name), version.clone())))?;
-        Ok(Reply::list_of_versions(page, aliases))
+        Ok(Reply::list_of_versions(page, aliases, call.request.audience))
     })
     .await
 }
@@ -70,8 +73,8 @@ pub(super) async fn schemas(call: &Call) -> Outcome {
 pub(super) async fn versions(call: &Call, name: &str) -> Outcome {
     let numbers = call.read(|catalog| {
         let subject = call.readable_subject(catalog, name)?;
-        let (is_selected, is_negative) =
-            (call.request.deleted_filter(), call.request.flag("deletedAsNegative"));
+        let is_selected = call.request.deleted_filter();
+        let is_negative = call.request.flag("deletedAsNegative");
         catalog.version(&subject, Wanted::Latest, is_selected(true) || is_negative)?;
         let versions = catalog
             .versions(&subject)
@@ -86,7 +89,15 @@ pub(super) async fn versions(call: &Call, name: &str) -> Outcome {
 }
 
 pub(super) async fn version(call: &Call, name: &str, version: &str, only_text: bool) -> Outcome {
-    let (wanted, with_deleted) = (parse_version(version)?, call.request.flag("deleted"));
+    let wanted = parse_version(version)?;
+    let with_deleted = call.request.flag("deleted");
+    let named = call.request.subject(name);
+    if !call.permissions.may_read(&named) {
+        let version = call.referenced_version(named.clone(), wanted).await?;
+        return call
+            .reply_with_schema(&version.schema, SchemaJson::of_version(&named, &version), only_text)
+            .await;
+    }
     let found = call.read(|catalog| {
         let subject = call.readable_subject(catalog, name)?;
         let find = |subject: &str| {
@@ -107,9 +118,11 @@ pub(super) async fn version(call: &Call, name: &str, version: &str, only_text: b
 
 /// The ids of the schemas that have a reference to a version.
 pub(super) async fn referrers(call: &Call, name: &str, version: &str) -> Outcome {
-    let (wanted, name) = (parse_version(version)?, name.to_owned());
+    let wanted = parse_version(version)?;
+    let name = name.to_owned();
     call.scan(move |call, catalog| {
-        let (subject, is_selected) = (call.readable_subject(catalog, &name)?, call.request.deleted_filter());
+        let subject = call.readable_subject(catalog, &name)?;
+        let is_selected = call.request.deleted_filter();
         let number = catalog.version(&subject, wanted, true)?.number;
         let referrers = catalog
             .referrers(&subject, number)
@@ -127,7 +140,8 @@ pub(super) async fn with_metadata(call: &Call, name: &str) -> Outcome {
     let request = &call.request;
     let wanted: Vec<(&str, &str)> = request.parameters("key").zip(request.parameters("value")).collect();
     let found = call.read(|catalog| {
-        let (subject, with_deleted) = (call.readable_subject(catalog, name)?, request.flag("deleted"));
+        let subject = call.readable_subject(catalog, name)?;
+        let with_deleted = request.flag("deleted");
         catalog.version(&subject, Wanted::Latest, with_deleted)?;
         let has_properties = |version: &&Version| {
             let metadata = version.schema.content.extras().metadata.as_ref();

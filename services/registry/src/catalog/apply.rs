@@ -11,7 +11,7 @@ use crate::subject;
 const VERSION_BYTES: u64 = 400;
 
 impl Catalog {
-    pub(crate) fn apply(&mut self, Decoded { change, other_spelling }: Decoded) {
+    pub(crate) fn apply(&mut self, Decoded { change, other_spelling }: Decoded, time_ms: i64) {
         match other_spelling {
             Some(spelling) if matches!(change, Change::Remove(_)) => {
                 _ = self.other_spellings.remove(&spelling)
@@ -21,7 +21,7 @@ impl Catalog {
         }
         match change {
             Change::Schema { subject, version, id, is_deleted, content } => {
-                self.put_version(&subject, version, id, is_deleted, content);
+                self.put_version(&subject, version, id, is_deleted, content, time_ms);
             }
             Change::Remove(Key::Schema(subject, version)) => self.remove_version(&subject, version),
             Change::Config(scope, config) => {
@@ -78,7 +78,15 @@ impl Catalog {
     }
 
     /// Ignores a version that gives a used id another text, as Confluent's registry does.
-    fn put_version(&mut self, subject: &str, number: i32, id: i32, is_deleted: bool, content: Content) {
+    fn put_version(
+        &mut self,
+        subject: &str,
+        number: i32,
+        id: i32,
+        is_deleted: bool,
+        content: Content,
+        time_ms: i64,
+    ) {
         let context = subject::split(subject).0;
         if self.schema(context, id).is_some_and(|known| known.content.text != content.text) {
             return;
@@ -87,6 +95,7 @@ impl Catalog {
         if let Ok(at) = versions.binary_search_by_key(&number, |version| version.number) {
             if versions[at].schema.id == id && versions[at].schema.content.is_same(&content) {
                 versions[at].is_deleted = is_deleted;
+                versions[at].time_ms = time_ms;
                 return;
             }
             self.remove_version(subject, number);
@@ -100,7 +109,7 @@ impl Catalog {
         self.size_bytes += VERSION_BYTES + subject.len() as u64;
         let versions = self.subjects.entry(name).or_insert_with(|| Vec::with_capacity(1));
         let at = versions.partition_point(|version| version.number < number);
-        versions.insert(at, Version { number, is_deleted, schema });
+        versions.insert(at, Version { number, is_deleted, time_ms, schema });
     }
 
     fn intern(&mut self, context: &str, id: i32, content: Content) -> Arc<StoredSchema> {

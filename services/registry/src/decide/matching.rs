@@ -1,5 +1,6 @@
 //! Finds the version of a subject that has the schema of a request.
 
+use std::cell::OnceCell;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,6 +27,8 @@ pub(crate) struct Submission {
     /// -1 asks for a new version unless the latest one has this schema.
     pub(crate) version: Option<i32>,
     pub(crate) normalize: bool,
+    /// Skips the check of compatibility.
+    pub(crate) is_forced: bool,
 }
 
 /// Everything in the catalog on which the slow part of a decision depends.
@@ -65,7 +68,8 @@ impl Basis {
 
     /// Adds the metadata and the rules of the latest version and of the config.
     pub(crate) fn inherit(&self, extras: &Extras) -> Extras {
-        let (config, latest) = (&self.config, self.live().next_back().map(|it| it.schema.content.extras()));
+        let config = &self.config;
+        let latest = self.live().next_back().map(|it| it.schema.content.extras());
         let metadata = extras.metadata.as_ref().or_else(|| latest?.metadata.as_ref());
         let rule_set = extras.rule_set.as_ref().or_else(|| latest?.rule_set.as_ref());
         Extras {
@@ -84,6 +88,14 @@ impl Basis {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Likeness {
+    /// By the rules of Confluent's registry.
+    Equivalent,
+    /// Equal except for details that do not change the meaning of a record.
+    Similar,
+}
+
 /// A parsed submission.
 pub(crate) struct Candidate {
     pub(crate) content: Content,
@@ -91,6 +103,7 @@ pub(crate) struct Candidate {
     is_normalized: bool,
     /// A Protobuf descriptor has lost the comments and custom options of its file.
     is_descriptor: bool,
+    fingerprint: OnceCell<u64>,
 }
 
 impl Candidate {
@@ -106,65 +119,118 @@ impl Candidate {
             reference.version = found.as_ref().ok_or_else(|| no_reference(reference))?.number;
         }
         let context = subject::split(&basis.subject).0;
-        let (parsed, _) = parser.parse(*format, text, (context, &extras.references), origin)?;
+        let (mut parsed, _) = parser.parse(*format, text, (context, &extras.references), origin)?;
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
         let is_descriptor = *format == Format::Protobuf && text.trim().bytes().all(is_base64);
         let is_imported = basis.mode == Mode::Import && submission.id.is_some();
         let is_normalized = !is_imported && (submission.normalize || basis.config.normalize == Some(true));
         let content = if is_normalized {
+            let normalized = parsed.normalized_text();
+            (parsed, _) =
+                parser.parse(*format, &normalized, (context, &extras.references), Origin::Stored)?;
             extras.references.sort();
             extras.references.dedup();
-            Content::new(*format, &parsed.normalized_text(), extras)
+            Content::new(*format, &normalized, extras)
         } else if is_imported && !is_descriptor {
             // Another registry has printed this text, and the GUID depends on it.
             Content::new(*format, text, extras)
         } else {
             Content::new(*format, parsed.stored_text(), extras)
         };
-        Ok(Candidate { content, parsed, is_normalized, is_descriptor })
+        Ok(Candidate { content, parsed, is_normalized, is_descriptor, fingerprint: OnceCell::new() })
     }
 
-    /// The newest of `versions` that has this schema, as it was sent or with what it would inherit.
+    /// The newest of `versions` that a registration returns instead of adding one.
     pub(crate) fn find<'a>(
+        &self,
+        parser: &Parser,
+        basis: &Basis,
+        submission: &Submission,
+        versions: impl DoubleEndedIterator<Item = &'a Version> + Clone,
+    ) -> Result<Option<&'a Version>, RegistryError> {
+        let own = self.content.extras();
+        let inherited = basis.inherit(own);
+        let contracts = match basis.mode {
+            Mode::Import => vec![own],
+            // A version without the config's metadata and rules must not keep producers from getting them.
+            _ if basis.config.has_contract() => vec![&inherited],
+            _ if submission.version.is_some() => vec![own],
+            _ => vec![own, &inherited],
+        };
+        self.search(parser, &contracts, Likeness::Equivalent, versions)
+    }
+
+    /// The newest of `versions` that has this schema, as it was sent or with what it would inherit. If there is none, a
+    /// descriptor also finds its file, and a normalized schema its original.
+    pub(crate) fn look_up<'a>(
         &self,
         parser: &Parser,
         basis: &Basis,
         versions: impl DoubleEndedIterator<Item = &'a Version> + Clone,
     ) -> Result<Option<&'a Version>, RegistryError> {
-        let (own, inherited) = (self.content.extras(), basis.inherit(self.content.extras()));
-        if let Some(found) = versions.clone().rfind(|version| version.schema.content.is_same(&self.content)) {
-            return Ok(Some(found));
+        let own = self.content.extras();
+        let contracts = [own, &basis.inherit(own)];
+        match self.search(parser, &contracts, Likeness::Equivalent, versions.clone())? {
+            None => self.search(parser, &contracts, Likeness::Similar, versions),
+            found => Ok(found),
         }
-        let mut own_fingerprint = None;
-        for version in versions.rev().filter(|version| version.schema.format() == self.content.format) {
-            let stored = version.schema.content.extras();
-            if !has_same_contract(own, version) && !has_same_contract(&inherited, version) {
-                continue;
+    }
+
+    /// Prefers an earlier contract, and then an identical text.
+    fn search<'a>(
+        &self,
+        parser: &Parser,
+        contracts: &[&Extras],
+        likeness: Likeness,
+        versions: impl DoubleEndedIterator<Item = &'a Version> + Clone,
+    ) -> Result<Option<&'a Version>, RegistryError> {
+        let versions = versions.rev().filter(|version| version.schema.format() == self.content.format);
+        for contract in contracts {
+            let is_identical = |it: &&Version| {
+                it.schema.content.text == self.content.text && it.schema.content.extras() == *contract
+            };
+            if let Some(found) = versions.clone().find(is_identical) {
+                return Ok(Some(found));
             }
-            // A generated class has its referenced types inline.
-            let is_inlined = own.references.is_empty() && !stored.references.is_empty();
-            if !is_inlined && sorted(&own.references) != sorted(&stored.references) {
-                continue;
-            }
-            let wanted = *own_fingerprint.get_or_insert_with(|| hash(&self.parsed.lookup_text()));
-            if fingerprint(parser, &version.schema)? == wanted
-                && self.is_equivalent(&*parser.stored(&version.schema)?, is_inlined)
-            {
-                return Ok(Some(version));
+            for version in versions.clone().filter(|version| has_same_contract(contract, version)) {
+                if self.is_like(parser, &version.schema, likeness)? {
+                    return Ok(Some(version));
+                }
             }
         }
         Ok(None)
     }
 
     /// Compares parsed forms, because other registries print the same schema differently.
-    fn is_equivalent(&self, stored: &Schema, is_inlined: bool) -> bool {
-        if self.is_descriptor || is_inlined && self.content.format == Format::Avro {
-            stored.lookup_text() == self.parsed.lookup_text()
-        } else if self.is_normalized {
-            stored.normalized_text() == *self.content.text
-        } else {
-            stored.stored_text() == self.parsed.stored_text()
+    fn is_like(
+        &self,
+        parser: &Parser,
+        stored: &Arc<StoredSchema>,
+        likeness: Likeness,
+    ) -> Result<bool, RegistryError> {
+        let allows_similar = likeness == Likeness::Similar;
+        let own = &self.content.extras().references;
+        let other = &stored.content.extras().references;
+        // A generated class has its referenced types inline.
+        let is_inlined = own.is_empty() && !other.is_empty();
+        let has_same_references =
+            is_inlined || own == other || allows_similar && sorted(own) == sorted(other);
+        let own_fingerprint = || *self.fingerprint.get_or_init(|| hash(&self.parsed.lookup_text()));
+        if !has_same_references || fingerprint(parser, stored)? != own_fingerprint() {
+            return Ok(false);
         }
+        let parsed = parser.stored(stored)?;
+        // Confluent's normalized texts keep a `json_name` that Weir's drop.
+        let has_json_names = stored.format() == Format::Protobuf && stored.text().contains("json_name");
+        let is_like =
+            if allows_similar && (self.is_descriptor || is_inlined && stored.format() == Format::Avro) {
+                parsed.lookup_text() == self.parsed.lookup_text()
+            } else if self.is_normalized && (allows_similar || has_json_names) {
+                parsed.normalized_text() == *self.content.text
+            } else {
+                parsed.is_equivalent(&self.parsed)
+            };
+        Ok(is_like && parsed.has_same_indexes(&self.parsed))
     }
 }
 
@@ -182,9 +248,10 @@ fn has_same_contract(wanted: &Extras, version: &Version) -> bool {
     };
     let stored = version.schema.content.extras();
     let (number, metadata) = split(&wanted.metadata);
+    let (stored_number, stored_metadata) = split(&stored.metadata);
     wanted.rule_set == stored.rule_set
-        && metadata == split(&stored.metadata).1
-        && number.is_none_or(|number| number <= 0 || number == version.number)
+        && metadata == stored_metadata
+        && number.is_none_or(|number| number == stored_number.unwrap_or(version.number))
 }
 
 /// A hash of the look-up text. It is kept, so that a registration need not parse all versions again.

@@ -54,9 +54,10 @@ pub(crate) fn prepare(
     let is_wanted = |it: &&Version| {
         it.number >= oldest
             && id.is_none_or(|id| id == it.schema.id)
-            && version.is_none_or(|number| number == it.number)
+            // Without an id, a version number requests a new version.
+            && version.is_none_or(|number| id.is_some() && number == it.number)
     };
-    if let Some(found) = candidate.find(parser, basis, basis.live().filter(is_wanted))? {
+    if let Some(found) = candidate.find(parser, basis, submission, basis.live().filter(is_wanted))? {
         let content = found.schema.content.clone();
         return Ok(Prepared::Exists(Registered { id: found.schema.id, version: found.number, content }));
     }
@@ -79,14 +80,16 @@ fn prepare_new_contract(
     basis: &Basis,
     submission: &Submission,
 ) -> Result<Prepared, RegistryError> {
-    let has_contract = submission.extras.metadata.is_some() || submission.extras.rule_set.is_some();
+    let has_contract = submission.extras.has_contract();
     let latest = basis.live().next_back().filter(|it| has_contract && !it.schema.text().trim().is_empty());
     let content = &latest.ok_or_else(|| RegistryError::new(42201, "Empty schema"))?.schema.content;
     let mut filled =
         Submission { format: content.format, text: content.text.to_string(), ..submission.clone() };
     filled.extras.references.clone_from(&content.extras().references);
     let referenced = Basis::of(&parser.state.read().catalog, &basis.subject, &filled).referenced;
-    let (subject, config, versions) = (basis.subject.clone(), basis.config.clone(), basis.versions.clone());
+    let subject = basis.subject.clone();
+    let config = basis.config.clone();
+    let versions = basis.versions.clone();
     prepare(parser, &Basis { subject, mode: basis.mode, config, versions, referenced }, &filled)
 }
 
@@ -132,8 +135,12 @@ fn prepare_next_version(
             .properties
             .insert(VERSION_PROPERTY.to_owned(), version.to_string());
     }
-    let violations =
-        compatibility::violations(parser, &basis.config, (&candidate.parsed, &extras), basis.live())?;
+    let violations = match submission.is_forced {
+        true => Vec::new(),
+        false => {
+            compatibility::violations(parser, &basis.config, (&candidate.parsed, &extras), basis.live())?
+        }
+    };
     if !violations.is_empty() {
         return Err(RegistryError::new(
             409,
@@ -167,7 +174,8 @@ pub(crate) fn decide(catalog: &Catalog, subject: &str, prepared: &Prepared) -> D
             id.ok_or_else(|| RegistryError::not_permitted("The context has reached the highest schema id"))?
         }
     };
-    let (subject, content) = (subject.to_owned(), content.clone());
+    let subject = subject.to_owned();
+    let content = content.clone();
     changes.push(Change::Schema {
         subject: subject.clone(),
         version,

@@ -57,14 +57,14 @@ pub(crate) fn set_mode(catalog: &Catalog, scope: &str, mode: Mode, is_forced: bo
 }
 
 /// Returns the mode that was deleted. `is_recursive` also deletes the modes of a context's subjects.
-pub(crate) fn delete_mode(catalog: &Catalog, scope: &str, is_recursive: bool) -> Decision<Mode> {
+pub(crate) fn delete_mode(catalog: &Catalog, scope: &str, is_recursive: bool) -> Decision<Option<Mode>> {
     if catalog.own_mode(scope).is_none() && !scope.is_empty() && !is_recursive {
         return Err(RegistryError::no_subject(scope));
     }
     let is_affected = |other: &&str| *other == scope || is_recursive && subject::split(other).0 == scope;
     let changes =
         catalog.scopes_with_mode().filter(is_affected).map(|it| Change::Remove(Key::Mode(it.to_owned())));
-    Ok((changes.collect(), catalog.own_mode(scope).unwrap_or_else(|| catalog.mode(scope))))
+    Ok((changes.collect(), catalog.own_mode(scope).or_else(|| scope.is_empty().then(|| catalog.mode(scope)))))
 }
 
 pub(crate) fn delete_context(catalog: &Catalog, context: &str) -> Decision<()> {

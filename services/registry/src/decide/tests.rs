@@ -7,6 +7,7 @@ use schemas::Format;
 
 use super::matching::{Basis, Submission};
 use super::*;
+use crate::cache::ParsedCache;
 use crate::catalog::Wanted;
 use crate::content::{Extras, Reference};
 use crate::parser::Parser;
@@ -25,12 +26,13 @@ struct Log {
 
 impl Log {
     fn append(&mut self, key: &[u8], value: Option<&str>) {
-        let (offset, bytes) = (self.records.len() as i64, value.map(str::as_bytes));
+        let offset = self.records.len() as i64;
+        let bytes = value.map(str::as_bytes);
         let reserved = || {
             records::reserved_id(key, bytes).map(|change| records::Decoded { change, other_spelling: None })
         };
         if let Some(decoded) = records::decode(offset, key, bytes).unwrap_or_else(|_| reserved()) {
-            self.state.write().catalog.apply(decoded);
+            self.state.write().catalog.apply(decoded, 0);
         }
         self.records.push(Some((key.to_vec(), value.map(str::to_owned))));
     }
@@ -46,7 +48,7 @@ impl Log {
     fn register(&mut self, subject: &str, submission: &Submission) -> Result<(i32, i32), u32> {
         let clock = host::sim::World::new(1).host().clock().clone();
         let deadline = clock.now() + Duration::from_secs(1);
-        let parser = Parser { state: self.state.clone(), cache: Default::default(), clock, deadline };
+        let parser = Parser { state: self.state.clone(), cache: ParsedCache::new(1 << 20), clock, deadline };
         let basis = Basis::of(&self.state.read().catalog, subject, submission);
         let prepared = registration::prepare(&parser, &basis, submission).map_err(|error| error.code)?;
         self.commit(|catalog| registration::decide(catalog, subject, &prepared)).map(|it| (it.id, it.version))
@@ -75,8 +77,17 @@ impl Log {
 }
 
 fn avro(text: &str) -> Submission {
-    let (text, extras) = (text.to_owned(), Extras::default());
-    Submission { format: Format::Avro, text, extras, id: None, version: None, normalize: false }
+    let text = text.to_owned();
+    let extras = Extras::default();
+    Submission {
+        format: Format::Avro,
+        text,
+        extras,
+        id: None,
+        version: None,
+        normalize: false,
+        is_forced: false,
+    }
 }
 
 fn documented(doc: u64) -> Submission {
@@ -153,11 +164,13 @@ fn stored_references_may_form_a_cycle() {
 #[test]
 fn compaction_changes_neither_versions_nor_the_next_id() {
     for seed in 0..40 {
-        let (mut log, entropy) = (Log::default(), host::Entropy::seeded(seed));
+        let mut log = Log::default();
+        let entropy = host::Entropy::seeded(seed);
         let mut texts = BTreeMap::new();
         for _ in 0..80 {
-            let (subject, doc, is_permanent) =
-                (["a", "b", ":.c:a"][entropy.below(3) as usize], entropy.below(6), entropy.below(2) == 0);
+            let subject = ["a", "b", ":.c:a"][entropy.below(3) as usize];
+            let doc = entropy.below(6);
+            let is_permanent = entropy.below(2) == 0;
             let wanted = Wanted::Number(1 + entropy.below(4) as i32);
             match entropy.below(6) {
                 0 => _ = log.commit(|catalog| deletion::delete_subject(catalog, subject, is_permanent)),

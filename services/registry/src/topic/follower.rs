@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 use wire::client::{Cluster, FetchOptions, LATEST};
 
 use super::{SharedState, State, TOPIC, WRITE_ID_HEADER};
+use crate::catalog::Catalog;
 use crate::records::{self, Decoded};
 use crate::workers::Workers;
 use crate::{RegistryContext, RegistryError};
@@ -86,7 +87,8 @@ impl Follower {
     /// Waits until the catalog has all records that were committed before the call. Cancellation is safe.
     pub(crate) async fn catch_up(self: &Arc<Self>, deadline: Instant) -> Result<(), RegistryError> {
         self.start();
-        let (clock, mut rounds) = (self.host.clock(), self.rounds.subscribe());
+        let clock = self.host.clock();
+        let mut rounds = self.rounds.subscribe();
         let mut failure = RegistryError::timed_out("this node has not reached the end of the topic _schemas");
         loop {
             let request = self.requests.fetch_add(1, Ordering::SeqCst) + 1;
@@ -102,7 +104,8 @@ impl Follower {
     }
 
     async fn run(self: Arc<Self>) {
-        let (clock, mut position) = (self.host.clock(), None);
+        let clock = self.host.clock();
+        let mut position = None;
         self.reset();
         loop {
             let served = self.requests.load(Ordering::SeqCst);
@@ -133,7 +136,9 @@ impl Follower {
 
     fn reset(&self) {
         let mut state = self.state.write();
-        let fresh = State { revision: state.revision + 1, own_write: state.own_write, ..State::default() };
+        let catalog = Catalog::new(self.context.default_level);
+        let fresh =
+            State { catalog, revision: state.revision + 1, own_write: state.own_write, ..State::default() };
         let old = std::mem::replace(&mut *state, fresh);
         // Freeing the catalog takes long.
         drop(state);
@@ -249,7 +254,8 @@ impl Part {
 }
 
 fn decode(record: &Record, unreadable: &mut Vec<(i64, String)>) -> Option<Decoded> {
-    let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+    let key = record.key.as_deref().unwrap_or_default();
+    let value = record.value.as_deref();
     records::decode(record.offset.0, key, value).unwrap_or_else(|why| {
         unreadable.push((record.offset.0, why.chars().take(200).collect()));
         records::reserved_id(key, value).map(|change| Decoded { change, other_spelling: None })
@@ -263,7 +269,12 @@ impl State {
         if let Some((own, is_seen)) = &mut self.own_write {
             *is_seen |= write_id.is_some_and(|header| header.value.as_deref() == Some(own));
         }
-        decoded.into_iter().for_each(|decoded| self.catalog.apply(decoded));
+        if let Some(mut decoded) = decoded {
+            if write_id.is_none() {
+                self.catalog.complete_foreign(&mut decoded.change);
+            }
+            self.catalog.apply(decoded, record.timestamp);
+        }
         self.offset = record.offset.0.saturating_add(1);
         self.revision += 1;
     }

@@ -5,11 +5,13 @@
 mod modes;
 mod plan;
 mod snapshot;
+mod support;
 
 use admin::registry::{Definition, RegistryClient, RegistryError, SubjectVersion, Version, codes};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use host::Host;
 use schemas::Format;
+use serde_json::{Value, json};
 
 use super::CONCURRENCY;
 use super::connection::Registry;
@@ -161,15 +163,32 @@ async fn apply(host: &Host, target: &Registry, plan: &Plan<'_>) -> Result<Vec<St
         progress.add(1);
     }
     for (scope, config) in &plan.configs {
-        let subject = Some(*scope).filter(|scope| !scope.is_empty());
-        target.client.set_config(subject, config).await.map_err(|error| {
-            format!(
-                "cannot copy the config of {}: {}",
-                printable(subject.unwrap_or("the registry")),
-                target.explain(&error)
-            )
-        })?;
+        notes.extend(copy_config(target, scope, config).await?);
         progress.add(1);
+    }
+    Ok(notes)
+}
+
+/// If the target refuses a field, this copies the others and returns notes, because another run would fail again.
+async fn copy_config(target: &Registry, scope: &str, config: &Value) -> Result<Vec<String>, String> {
+    let subject = Some(scope).filter(|scope| !scope.is_empty());
+    let name = printable(subject.unwrap_or("the registry"));
+    let failed =
+        |error: RegistryError| format!("cannot copy the config of {name}: {}", target.explain(&error));
+    let is_refusal = |error: &RegistryError| matches!(error.status(), Some(400 | 413 | 422));
+    match target.client.set_config(subject, config).await {
+        Err(error) if is_refusal(&error) => {}
+        result => return result.map(|()| Vec::new()).map_err(failed),
+    }
+    let mut notes = Vec::new();
+    for (field, value) in config.as_object().into_iter().flatten() {
+        match target.client.set_config(subject, &json!({ field.as_str(): value })).await {
+            Err(error) if is_refusal(&error) && field != "compatibilityLevel" => {
+                let reason = target.explain(&error);
+                notes.push(format!("{} in the config of {name} was not copied: {reason}", printable(field)));
+            }
+            result => result.map_err(failed)?,
+        }
     }
     Ok(notes)
 }
@@ -206,7 +225,8 @@ async fn concurrently<T, E>(
     requests: Vec<impl Future<Output = Result<T, E>>>,
     finished: &mut (dyn FnMut(T) + Send),
 ) -> Result<(), E> {
-    let (mut waiting, mut failure) = (requests.into_iter(), None);
+    let mut waiting = requests.into_iter();
+    let mut failure = None;
     let mut running: FuturesUnordered<_> = waiting.by_ref().take(CONCURRENCY).collect();
     while let Some(result) = running.next().await {
         match result {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::modes::IMPORT;
 use super::snapshot::{Entry, GLOBAL_CONTEXT, Snapshot, has_alias};
+use super::support;
 
 type Key = (String, i32);
 
@@ -25,7 +26,7 @@ pub(super) struct Plan<'a> {
     /// A version comes before those that it refers to.
     pub(super) deletions: Vec<&'a Entry>,
     /// By subject or context.
-    pub(super) configs: Vec<(&'a str, &'a Value)>,
+    pub(super) configs: Vec<(&'a str, Value)>,
     /// By subject or context.
     pub(super) modes: Vec<(&'a str, &'a str)>,
     /// The subjects that lose their mode while they change. `modes` gives it back.
@@ -61,7 +62,10 @@ impl<'a> Plan<'a> {
                         format!("its id {} belongs to another schema, of {}", found.id, owner.name()),
                     );
                 } else if existing.is_none() {
-                    missing.push(entry);
+                    match support::obstacle(found) {
+                        Some(reason) => plan.conflict(entry, reason),
+                        None => missing.push(entry),
+                    }
                 }
                 match (entry.is_deleted, existing.is_some_and(|other| other.is_deleted)) {
                     (true, false) => plan.deletions.push(entry),
@@ -86,8 +90,8 @@ impl<'a> Plan<'a> {
 
     /// All versions of the source in waves. The others are conflicts.
     fn order(&mut self, source: &'a Snapshot) -> Vec<Vec<&'a Entry>> {
-        let (mut waiting, mut referrers) =
-            (BTreeMap::<&Key, usize>::new(), BTreeMap::<Key, Vec<&Key>>::new());
+        let mut waiting = BTreeMap::<&Key, usize>::new();
+        let mut referrers = BTreeMap::<Key, Vec<&Key>>::new();
         for (key, entry) in &source.versions {
             let references = entry.found.definition.references.iter();
             let targets: BTreeSet<Key> =
@@ -117,6 +121,16 @@ impl<'a> Plan<'a> {
     /// The config of a context is copied only if it changes nothing for the target's other subjects.
     fn add_configs(&mut self, source: &'a Snapshot, target: &Snapshot, shared: &BTreeSet<&str>) {
         for (scope, config) in &source.configs {
+            let name = if scope.is_empty() {
+                "the global config".to_owned()
+            } else {
+                format!("the config of {scope}")
+            };
+            let mut config = config.clone();
+            for field in support::remove_unsupported(&mut config) {
+                self.notes
+                    .push(format!("{field} in {name} was not copied, because Weir does not support it"));
+            }
             let mut members = config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
             if members.all(|(name, value)| target.configs.get(scope).is_some_and(|own| own[name] == *value)) {
                 continue;
@@ -124,15 +138,12 @@ impl<'a> Plan<'a> {
             let is_shared =
                 if scope == GLOBAL_CONTEXT { !shared.is_empty() } else { shared.contains(scope.as_str()) };
             if unqualified(scope).is_empty() && is_shared {
-                let name = if scope.is_empty() {
-                    "the global config".to_owned()
-                } else {
-                    format!("the config of {scope}")
-                };
                 self.notes.push(format!(
                     "{name} was not copied, because it would apply to other subjects too: {config}"
                 ));
-            } else if has_alias(config) && target.subjects.contains(scope) && !source.subjects.contains(scope)
+            } else if has_alias(&config)
+                && target.subjects.contains(scope)
+                && !source.subjects.contains(scope)
             {
                 self.subject_conflict(
                     scope,
@@ -201,7 +212,8 @@ impl<'a> Plan<'a> {
     }
 
     fn conflict(&mut self, entry: &Entry, reason: String) {
-        let (subject, version) = (entry.found.subject.clone(), Some(entry.found.version));
+        let subject = entry.found.subject.clone();
+        let version = Some(entry.found.version);
         self.conflicts.push(Conflict { subject, version, reason });
     }
 
@@ -222,7 +234,8 @@ fn is_same(a: &Definition, b: &Definition) -> bool {
     let contract = |schema: &Definition| {
         let convert =
             |part: &Option<Value>| json::parse(&part.as_ref()?.to_string(), Comments::Rejected).ok();
-        let (metadata, rules) = (convert(&schema.metadata), convert(&schema.rule_set));
+        let metadata = convert(&schema.metadata);
+        let rules = convert(&schema.rule_set);
         Guid::of("", std::iter::empty::<GuidReference>(), metadata.as_ref(), rules.as_ref())
     };
     a == b
