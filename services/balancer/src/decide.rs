@@ -49,9 +49,9 @@ pub(crate) struct Input<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Decision {
     pub(crate) step: Step,
-    /// Where new replicas are to be created. Their brokers must know that before the step.
-    pub(crate) new_dirs: Vec<Placed>,
-    /// The moves between log directories to start or revert, if the controller accepts the change of the partition.
+    /// Where new replicas are created, and where those of cancelled moves stay. Their brokers must know that before the step.
+    pub(crate) selected_dirs: Vec<Placed>,
+    /// The moves between log directories to start, if the controller accepts the change of the partition.
     pub(crate) dir_moves: BTreeMap<NamedPartition, Placed>,
     pub(crate) status: Status,
     /// When a time limit ends that could change the decision.

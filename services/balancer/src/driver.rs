@@ -198,10 +198,10 @@ impl Balancer {
 
     async fn execute(&self, decision: &Decision) -> Result<(), StepError> {
         let client = self.client();
-        if !decision.new_dirs.is_empty()
-            && let Err(error) = log_dirs::assign(client, &decision.new_dirs).await
+        if !decision.selected_dirs.is_empty()
+            && let Err(error) = log_dirs::assign(client, &decision.selected_dirs).await
         {
-            tracing::info!(%error, "the balancer cannot select the log directories of new replicas; their brokers select them");
+            tracing::info!(%error, "the balancer cannot select the log directories of replicas");
         }
         let result = self.commit(&decision.step).await;
         self.record(&decision.step, &result);

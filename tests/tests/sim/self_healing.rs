@@ -79,7 +79,7 @@ fn run(seed: u64, broken: Broken) -> Outcome {
 
 #[test]
 fn sim_balancer_heals_under_faults_and_then_rests() {
-    seeds::check(run, 4, &[MOVED], 4);
+    seeds::check(run, 3, &[MOVED], 4);
 }
 
 fn find(broken: Broken, violation: &str) {

@@ -132,7 +132,8 @@ impl Pipeline {
             self.pace = Pace::default();
         }
         // Failures and throttles change the partitions often, and each change would restart the pipeline.
-        let is_steady = due.is_steady && !context.quotas.follower.is_limited();
+        let is_throttled = context.quotas.follower.is_limited() || context.quotas.balancer.is_limited();
+        let is_steady = due.is_steady && !is_throttled;
         self.next_at = self.pace.decide_next(sent_at, limits.in_flight_max).filter(|_| is_steady);
         Ok(())
     }

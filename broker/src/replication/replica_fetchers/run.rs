@@ -231,6 +231,10 @@ async fn follow(context: &FetcherContext, item: &FetchItem, data: PartitionData)
         context.quotas.follower.record(bytes);
     }
     if settings.balancer_throttled.contains(&partition.id.partition) {
+        // The limits follow the applied image, but a new replica starts to fetch while its image is being applied.
+        if !context.quotas.balancer.is_limited() {
+            context.quotas.set_limits(&image, &context.server, context.node_id);
+        }
         context.quotas.balancer.record(bytes);
     }
     let replicated = Replicated {

@@ -84,3 +84,16 @@ fn the_mode_belongs_to_the_cluster_and_needs_weir_version_3() {
     world.set_level(WEIR_VERSION, 2);
     assert_eq!(world.set_config(4, "", MODE, "heal"), ErrorCode::InvalidConfig.code());
 }
+
+#[test]
+fn an_explicit_assignment_is_marked_until_its_topic_is_deleted() {
+    let mut world = cluster();
+    let marks =
+        |world: &World| [0, 1].map(|index| metadata::balancer::is_explicit(&world.image.configs, "t", index));
+    assert_eq!(marks(&world), [true, false]);
+    let topic_id = world.image.topics.id("t").unwrap();
+    world.apply(&[Record::from(protocol::messages::RemoveTopicRecord { topic_id, ..Default::default() })]);
+    world.set_level(WEIR_VERSION, 2);
+    world.create("t", &[&[1, 2, 3]]);
+    assert_eq!(marks(&world), [false, false]);
+}

@@ -123,7 +123,7 @@ fn provisioned(request: &Request, image: &Image, progress: &Progress) -> Value {
     })
 }
 
-/// The metadata has no such time. The first broker that is asked stores when it was formatted, so that all report the same.
+/// The metadata has no such time. The first request stores when its broker was formatted, so that all report the same.
 async fn created_ms(request: &Request) -> i64 {
     let store = &request.user.store;
     let stored = |image: &Image| Document::other(image, CREATED).json::<Option<i64>>(CREATED);

@@ -63,9 +63,10 @@ impl Round<'_> {
         let is_settled = self.situation.is_settled();
         planned.sort_by_key(|it| (!self.notes.contains_key(&it.key), it.reason.goal(), it.copies_data()));
         for one in planned {
+            let is_redirected = self.notes.contains_key(&one.key);
             let is_held = match self.situation.hold {
                 // The lost target of a move is itself a second missing broker.
-                Some(Hold::Brokers(_)) => !self.notes.contains_key(&one.key),
+                Some(Hold::Brokers(_)) => !is_redirected,
                 Some(_) => true,
                 None => false,
             };
@@ -79,9 +80,11 @@ impl Round<'_> {
                 Goal::Even => may_balance,
                 _ => true,
             };
+            // A redirected move cannot queue, because it would be cancelled and then held.
+            let has_room = is_redirected || copies.has_room(&note, written, settings);
             let state = if !note.purpose.is_allowed_in(settings.mode) {
                 MoveState::Proposed
-            } else if is_due && copies.has_room(&note, written, settings) && self.start(&one, &note) {
+            } else if is_due && has_room && self.start(&one, &note) {
                 copies.add(&note, written);
                 MoveState::Running
             } else {
@@ -99,7 +102,7 @@ impl Round<'_> {
             self.decision.dir_moves.insert(planned.key.clone(), planned.placed[0].clone());
         }
         let new = planned.placed.iter().filter(|placed| !note.from.contains(&placed.broker));
-        self.decision.new_dirs.extend(new.cloned());
+        self.decision.selected_dirs.extend(new.cloned());
         true
     }
 }

@@ -83,9 +83,7 @@ impl Round<'_> {
             return Some(cancel(note, format!("broker {broker} is not copying the replica to {dir}")));
         }
         let reason = self.why_needless(key, note, partition)?;
-        self.decision
-            .dir_moves
-            .insert(key.clone(), Placed { key: key.clone(), broker, log_dir: current.clone() });
+        self.decision.selected_dirs.push(Placed { key: key.clone(), broker, log_dir: current.clone() });
         Some(cancel(note, reason))
     }
 }

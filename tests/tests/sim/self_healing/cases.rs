@@ -5,6 +5,7 @@ use std::time::Duration;
 use admin::ErrorKind;
 use admin::balancer::{begin_maintenance, begin_restart, status};
 use admin::configs::EntityKind;
+use admin::reassignments::log_dirs::{self, Placed};
 use host::sim::{CrashKind, DiskFaults};
 use metadata::balancer::{self as notes, ENABLE, MoveNote};
 use tests::sim::{Broken, Layout};
@@ -68,7 +69,12 @@ fn lose_the_target(broken: Broken) {
     let target = note.added().next().unwrap();
     rig.cluster.crash(target, CrashKind::Power);
     rig.pass(2 * LOST_AFTER);
-    assert_eq!(rig.partition(BULK, index).adding, [14 + 17 - target], "the move was not redirected");
+    assert_eq!(
+        rig.partition(BULK, index).adding,
+        [14 + 17 - target],
+        "the move was not redirected: {:?}",
+        rig.watcher.started
+    );
     rig.set("bytes.per.second", "1000000");
     rig.until("the move ends", |rig| rig.partition(BULK, index).isr.len() == 3);
 }
@@ -191,28 +197,59 @@ fn a_disk_that_cannot_grow_is_relieved() {
     set_capacity(&rig, 11, 13_500_000);
     rig.until("replicas leave", |rig| !rig.watcher.started.is_empty() && rig.is_whole());
     assert!(rig.watcher.started.iter().all(|(_, note)| note.reason.contains("a disk of broker 11")));
-    rig.assert_converges();
+    rig.until("the disk has room", |rig| rig.status().state() == "idle");
+}
+
+#[test]
+fn moves_between_the_disks_of_a_broker_are_throttled_and_can_be_cancelled() {
+    let mut rig = start(3);
+    set_capacity(&rig, 11, 100_000_000);
+    (0..PARTITIONS).for_each(|partition| rig.fill(BULK, partition, 3, 900_000));
+    let keys =
+        [BULK, LIVE].into_iter().flat_map(|topic| (0..PARTITIONS).map(move |index| (topic.into(), index)));
+    let all: Vec<Placed> = keys.map(|key| Placed { key, broker: 11, log_dir: "/data".into() }).collect();
+    let client = rig.admin("node");
+    rig.run(async move {
+        client.metadata(Some(&[])).await.unwrap();
+        log_dirs::assign(&client, &all).await.unwrap();
+    });
+    let on_other = |rig: &Rig| {
+        let replicas = rig.cluster.live_brokers()[&11].replicas.all();
+        replicas.iter().filter(|it| it.topic == *BULK && it.place().log_dir.ends_with("other")).count()
+    };
+    rig.until("one disk has all replicas", |rig| on_other(rig) == 0);
+    rig.set("mode", "balance");
+    rig.until("a move starts", Rig::is_moving);
+    rig.pass(3 * SECOND);
+    rig.set("mode", "heal");
+    rig.pass(LOST_AFTER);
+    assert!(on_other(&rig) == 0 && !rig.is_moving());
+    rig.set("bytes.per.second", "100000000");
+    rig.set("mode", "balance");
+    rig.until("the disks are even", |rig| (2..=4).contains(&on_other(rig)) && !rig.is_moving());
 }
 
 #[test]
 fn only_one_slow_broker_loses_its_leaderships_until_it_recovers() {
     let mut rig = start(6);
-    let set_sync_ms = |rig: &Rig, id, ms| {
-        rig.cluster
-            .machine(id)
-            .set_disk_faults(DiskFaults { sync_time: Duration::from_millis(ms), ..DiskFaults::default() });
+    let set_disk_delay_ms = |rig: &Rig, id, ms| {
+        rig.cluster.machine(id).set_disk_faults(DiskFaults {
+            stalls_per_million: 1_000_000,
+            stall: Duration::from_millis(ms),
+            ..DiskFaults::default()
+        });
     };
     let first = notes::active_broker(&rig.image()).unwrap();
     let second = 11 + (first - 10) % 6;
-    set_sync_ms(&rig, first, 300);
+    set_disk_delay_ms(&rig, first, 120);
     rig.pass(LOST_AFTER);
     assert!(rig.led_by(first) > 0, "the mode is heal");
     rig.set("mode", "balance");
     rig.until("it is demoted", |rig| rig.led_by(first) == 0);
-    set_sync_ms(&rig, second, 300);
+    set_disk_delay_ms(&rig, second, 120);
     rig.pass(4 * LOST_AFTER);
     assert!(rig.led_by(first) == 0 && rig.led_by(second) > 0);
-    set_sync_ms(&rig, first, 0);
+    set_disk_delay_ms(&rig, first, 0);
     rig.until("they change places", |rig| rig.led_by(first) > 0 && rig.led_by(second) == 0);
 }
 

@@ -239,7 +239,7 @@ impl Rig {
         self.client.stop();
         self.pass(3 * SECOND);
         let client = self.client.clone();
-        let anomalies = self.run(async move {
+        let mut anomalies = self.run(async move {
             let mut logs = BTreeMap::new();
             for partition in 0..PARTITIONS {
                 while !logs.contains_key(&partition) {
@@ -249,6 +249,8 @@ impl Rig {
             }
             history::check(&client.promises().history, &logs)
         });
+        // No consumer runs beside the writer.
+        anomalies.retain(|it| !matches!(it, history::Anomaly::Unseen { .. }));
         assert!(anomalies.is_empty(), "{anomalies:?}");
     }
 }

@@ -17,6 +17,8 @@ struct Row {
     measure: Measure,
     min_isr: usize,
     is_reassigning: bool,
+    /// As in Kafka, the replicas that a reassignment adds do not count as missing.
+    adding: usize,
     is_preferred: bool,
 }
 
@@ -26,7 +28,7 @@ impl Row {
     }
 
     fn is_under_replicated(&self) -> bool {
-        self.is_led() && self.measure.isr < self.measure.replicas
+        self.is_led() && self.measure.isr + self.adding < self.measure.replicas
     }
 
     fn is_under_min_isr(&self) -> bool {
@@ -111,6 +113,7 @@ async fn rows(sources: &BrokerSources, pages: &mut Pages) -> Result<Vec<Row>, Re
             // The ISR cannot be larger than the replica set.
             min_isr: min_isr.min(measure.replicas.max(1)),
             is_reassigning: registered.is_some_and(|registered| registered.is_reassigning()),
+            adding: registered.map_or(0, |registered| registered.adding.len()),
             is_preferred: registered.is_some_and(|registered| registered.preferred_leader() == node_id),
             measure,
         }
