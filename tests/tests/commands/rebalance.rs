@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
-use tests::command::{Cli, weir_json, weir_with_input};
+use tests::command::{Cli, weir, weir_json, weir_with_input};
 use tests::process::{CLUSTER_ID, Node};
-use tests::wait::Wait;
+use tests::wait::{Wait, ensure};
 
 const WAIT: Wait = Wait::up_to(Duration::from_secs(30));
 
@@ -77,7 +77,8 @@ fn a_second_drain_replaces_a_dead_target_and_clears_the_throttle_of_the_first() 
     cli.await_rows("partition reassign --list", &["new_replicas"], &json!([[[2]]]));
     assert_eq!(nodes[1].stop(), Some(0));
     WAIT.until("the waiting command names the target", || {
-        cli.run("partition reassign --list --wait --timeout 1").err.contains("broker 2 is down")
+        let output = weir(&cli.0, "partition reassign --list --wait --timeout 1");
+        ensure(output.err.contains("broker 2 is down"), format!("{output:?}"))
     });
     cli.run("broker drain 1 --execute --throttle 1GB/s --no-wait").out();
     cli.await_rows("partition list t", &["replicas"], &json!([[[3]]]));
