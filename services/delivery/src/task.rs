@@ -250,6 +250,8 @@ pub struct Task {
     pub version: u64,
     /// Below `Definition::tasks`.
     pub index: u32,
+    /// Another job sends or dismisses the dead letters, so this task must not fence it.
+    pub has_resend: bool,
     pub destination: Box<dyn Destination>,
     pub transform: Option<Transform>,
     pub schemas: Option<Arc<dyn SchemaSource>>,
@@ -269,6 +271,7 @@ impl Task {
             definition,
             version: 0,
             index: 0,
+            has_resend: false,
             destination,
             transform: None,
             schemas: None,
@@ -286,6 +289,7 @@ impl Task {
 
     /// Returns only if the task is fenced. The caller then starts it again if it is still the owner.
     pub async fn run(self) {
+        let has_resend = self.has_resend;
         let (task, destination) = Shared::new(self);
         let work = async {
             match task.definition.selection.topic() {
@@ -299,7 +303,7 @@ impl Task {
         tokio::select! {
             biased;
             () = Box::pin(work) => {}
-            () = Box::pin(waiting_letters::watch(&task)), if task.index == 0 => {}
+            () = Box::pin(waiting_letters::watch(&task, has_resend)), if task.index == 0 => {}
         }
     }
 

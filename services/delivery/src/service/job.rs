@@ -202,7 +202,7 @@ impl Run {
         let work = async {
             match self.role {
                 Role::Task(index) => {
-                    Task { index, ..task }.run().await;
+                    Task { index, has_resend: !stored.value(PENDING).is_empty(), ..task }.run().await;
                     return Err(TaskError::Fenced);
                 }
                 Role::Reset => task::reset_at(&task.kafka, &task.definition, Some(version)).await?,

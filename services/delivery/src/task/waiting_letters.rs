@@ -17,7 +17,7 @@ use super::{TaskError, describe, letters};
 const TICK: Duration = Duration::from_millis(500);
 /// For the letters of other tasks, and for retention.
 const COUNT_INTERVAL: Duration = Duration::from_secs(10);
-/// How often the offsets are committed again, so that they do not expire. It interrupts a running resend.
+/// How often the offsets are committed again, so that they do not expire. A resend does that itself.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 /// How much one round reads. Beyond that, each offset counts as a letter, also that of a marker.
 const ROUND_BYTES_MAX: usize = 64 << 20;
@@ -33,7 +33,7 @@ struct Counter {
 }
 
 /// It never returns.
-pub(super) async fn watch(task: &Shared) {
+pub(super) async fn watch(task: &Shared, has_resend: bool) {
     let clock = task.kafka.host.clock();
     let input = Input::letters(&task.definition);
     let mut counter = Counter::default();
@@ -47,7 +47,7 @@ pub(super) async fn watch(task: &Shared) {
             }
             count_at = clock.now() + COUNT_INTERVAL;
         }
-        if clock.now() >= refresh_at {
+        if clock.now() >= refresh_at && !has_resend {
             refresh_at = clock.now() + REFRESH_INTERVAL;
             // A failure must not stop the delivery, and the offsets outlast many attempts.
             if let Err(error) = Box::pin(refresh(task, &input)).await {
