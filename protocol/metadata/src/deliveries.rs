@@ -272,6 +272,7 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
     let is_new = |name: &str, value: &str| match name {
         PENDING => value == DISMISS,
         "jq" | "prefix.jq" => new_values::is_new_jq(value),
+        "filter" => new_values::is_new_filter(value),
         "compression" | "format" => new_values::has_new_compression(values),
         TO | "table" | "schema" | "database" => value.contains("!{"),
         _ => OF_WEIR_VERSION_3.split(' ').any(|new| new == name),

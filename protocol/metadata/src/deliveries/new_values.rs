@@ -22,9 +22,25 @@ pub(super) fn has_new_compression(values: &Values) -> bool {
     ["zip", "hadoop-snappy", of_other_format].iter().any(|word| is("compression", word))
 }
 
+/// The operators `cidr` and `wildcard`, or a name such as `value.status`. A pattern may be a string inside of JSON.
+pub(super) fn is_new_filter(filter: &str) -> bool {
+    let text = filter.replace("\\n", "").replace(|c: char| c == '\\' || c.is_whitespace(), "");
+    let operators = [r#""cidr":""#, r#""wildcard":""#, r#""anything-but":{"wildcard""#];
+    let is_path = |name: &str| ["value.", "key.", "data."].iter().any(|start| name.starts_with(start));
+    operators.iter().any(|operator| text.contains(operator))
+        || text.rsplit("\":").skip(1).filter_map(|before| before.rsplit('"').next()).any(is_path)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_is_new_by_its_operators_and_paths() {
+        assert!(is_new_filter(r#"{"Pattern": "{\"value\": [{\"cidr\": \"10.0.0.0/8\"}]}"}"#));
+        assert!(is_new_filter(r#"{"value.status": [1]}"#));
+        assert!(!is_new_filter(r#"{"value": {"cidr": ["data.created"], "a.b": [1]}}"#));
+    }
 
     #[test]
     fn only_calls_and_conversions_are_new() {

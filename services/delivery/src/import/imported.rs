@@ -93,8 +93,5 @@ impl Imported {
 
 /// Leaves out the escapes that a value does not need, so that URLs and expressions stay legible.
 fn line(name: &str, value: &str) -> String {
-    let escaped = protocol::properties::line(name, value);
-    let legible =
-        ["=", ":", "#", "!"].into_iter().fold(escaped, |line, sign| line.replace(&format!("\\{sign}"), sign));
-    legible.trim_end_matches('\n').to_owned()
+    protocol::properties::legible_line(name, value).trim_end_matches('\n').to_owned()
 }

@@ -40,17 +40,16 @@ impl Postgres {
                 self.catalog.change(connection, &stored, &layout.table, forget).await?;
                 continue;
             }
-            let truncates = !layout.truncates.is_empty();
             if let Some(positions) = &self.positions {
-                positions.lock(connection, truncates).await?;
+                positions.lock(connection, !layout.truncates.is_empty()).await?;
                 if matches!(state, State::First) && pieces.ends().is_empty() {
                     positions.rewind(connection, batch).await?;
                 }
             }
             let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
             load.positions = self.positions.as_ref();
-            let mut rejections = [layout.rejections, bad_rows.clone()].concat();
-            let mut indexes = layout.accepted;
+            let mut rejections = [&layout.rejections[..], &bad_rows].concat();
+            let mut indexes = layout.accepted.clone();
             if self.staging.is_some() {
                 rejections.extend(redshift::check(&load, &indexes).await);
             }
@@ -59,14 +58,7 @@ impl Postgres {
             match &self.staging {
                 _ if indexes.is_empty() => {}
                 None => {
-                    let write = self.write_pieces(
-                        load,
-                        &indexes,
-                        &rejections,
-                        &mut pieces,
-                        truncates,
-                        layout.first_retyping,
-                    );
+                    let write = self.write_pieces(load, &indexes, &rejections, &mut pieces, &layout);
                     let Some(found) = Box::pin(write).await? else {
                         attempts = 0..PLANS_MAX;
                         continue;
@@ -116,15 +108,14 @@ impl Postgres {
     }
 
     /// Returns the server's rejections, and leaves the last transaction open. None if the table or the progress has
-    /// changed between two transactions, or at `retyping`. `known` has the other rejections, in their order.
+    /// changed between two transactions, or at the end of `layout`. `known` has the other rejections, in their order.
     async fn write_pieces(
         &self,
         mut load: Load<'_>,
         mut indexes: &[usize],
         mut known: &[Rejection],
         pieces: &mut Pieces,
-        truncates: bool,
-        retyping: Option<usize>,
+        layout: &Layout,
     ) -> Result<Option<Vec<Rejection>>, Failure> {
         let Load { connection, catalog, table, batch, positions, .. } = load;
         let mut found = Vec::new();
@@ -134,7 +125,7 @@ impl Postgres {
             let mut rejections = load.run(indexes, &mut versions).await?;
             found.extend_from_slice(&rejections);
             indexes = &indexes[indexes.partition_point(|it| versions.admits(*it))..];
-            let end = if indexes.is_empty() { retyping } else { versions.end };
+            let end = if indexes.is_empty() { layout.first_retyping } else { versions.end };
             let Some(end) = end.filter(|_| !batch.stops_at_rejection || found.is_empty()) else {
                 return Ok(Some(found));
             };
@@ -159,7 +150,7 @@ impl Postgres {
                 return Ok(None);
             }
             if let Some(positions) = positions {
-                positions.lock(connection, truncates).await?;
+                positions.lock(connection, !layout.truncates.is_empty()).await?;
             }
             load = Load::new(connection, catalog, table, batch).await?;
             load.positions = positions;
