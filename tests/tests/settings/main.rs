@@ -23,8 +23,15 @@ const LIST: &str = "protocol/schema/configs-without-effect.txt";
 /// The directories of the code that reads settings: every crate that ships, except `protocol`, which defines them.
 fn source_dirs() -> Vec<PathBuf> {
     let mut dirs = Vec::from(
-        ["protocol/metadata", "protocol/wire", "services/aws", "services/console", "services/gateway"]
-            .map(|dir| root().join(dir)),
+        [
+            "protocol/metadata",
+            "protocol/wire",
+            "services/aws",
+            "services/balancer",
+            "services/console",
+            "services/gateway",
+        ]
+        .map(|dir| root().join(dir)),
     );
     for entry in std::fs::read_dir(root()).unwrap() {
         let dir = entry.unwrap().path();
