@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use coordinator::{GroupMeasure, TopicPartition};
 use host::Mutex;
+use metadata::deliveries::group_of;
 use metadata::ownership::delivery_of_group;
 use protocol::{Str, bounds};
 use wire::client::{ClientSecurity, TimeoutGrowth};
@@ -268,6 +269,10 @@ impl GroupLag {
             let mut before = memory.groups.remove(&group.id).unwrap_or_default();
             let mut after = BTreeMap::new();
             let delivery = delivery_of_group(&group.id).and_then(|name| deliveries.get(name));
+            if let Some(reader) = delivery.filter(|it| group.id == *group_of(&it.delivery.name)) {
+                // The offsets of its former topics stay until they expire.
+                group.partitions.retain(|lag| reader.selection.matches(&lag.partition.0));
+            }
             for lag in &mut group.partitions {
                 lag.pace = delivery.map_or(Pace::OfMembers, |it| Pace::of_delivery(it, &lag.partition.0));
                 let mut progress = before.remove(&lag.partition).unwrap_or_default().progress;

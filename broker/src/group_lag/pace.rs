@@ -15,7 +15,7 @@ pub(super) enum Pace {
     OfMembers,
     /// This many milliseconds after the first record of a batch.
     Batches(i64),
-    /// Not until a user asks for it: these are dead letters, or a topic that the delivery no longer reads.
+    /// Not until a user asks for it: these are dead letters.
     OnRequest,
 }
 
@@ -69,7 +69,6 @@ mod tests {
             assert_eq!(pace(setting, "t"), Pace::Batches(300_000));
         }
         assert_eq!(pace(("paused", "true"), "t"), Pace::OfMembers);
-        assert_eq!(pace(("tasks", "1"), "former"), Pace::OnRequest);
         assert_eq!(pace(("tasks", "1"), "d.dead-letters"), Pace::OnRequest);
     }
 }

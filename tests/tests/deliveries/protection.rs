@@ -63,8 +63,14 @@ fn the_group_of_a_delivery_changes_only_through_the_delivery() {
     );
     assert_eq!(node.committed_offset(GROUP), Some(2));
 
-    let deleted = cli.run("topic delete t");
-    assert!(deleted.err.contains("the delivery d reads t"), "{deleted:?}");
+    cli.run("topic create u -p 1").out();
+    cli.run("delivery resume d").out();
+    cli.run("delivery alter d --topic u --reset --from latest").out();
+    runtimes::run(cli.command("produce t"), b"{}\n");
+    cli.await_rows(&format!("group lag {GROUP}"), &["verdict", "lag"], &json!([["fine", 0]]));
+
+    let deleted = cli.run("topic delete u");
+    assert!(deleted.err.contains("the delivery d reads u"), "{deleted:?}");
     cli.run("delivery delete d").out();
     assert!(!cli.run("group list").out().contains(GROUP));
 }

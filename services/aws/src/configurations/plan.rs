@@ -123,16 +123,16 @@ fn check_effect(after: &Image, name: &str, value: &str) -> Result<()> {
 }
 
 fn add_topics(plan: &mut Plan, server: &Configs, images: [&Image; 2]) {
-    let [before, after] = images.map(|image| TopicConfigs::new(image, server, ANY_BROKER, ""));
-    let changed = OF_TOPICS.into_iter().filter(|name| before.value(name) != after.value(name));
-    let changed: BTreeMap<String, String> =
-        changed.map(|name| (name.to_owned(), after.value(name).to_string())).collect();
-    for topic in
-        images[0].topics.iter().filter(|it| !changed.is_empty() && InternalTopic::of(&it.name).is_none())
-    {
-        let mut inherited = changed.clone();
-        inherited
-            .retain(|name, _| images[0].configs.value(&ConfigResource::topic(&topic.name), name).is_none());
+    let changes_of = |topic: &str| -> BTreeMap<String, String> {
+        let [before, after] = images.map(|image| TopicConfigs::new(image, server, ANY_BROKER, topic));
+        let changed = OF_TOPICS.into_iter().filter(|name| before.value(name) != after.value(name));
+        changed.map(|name| (name.to_owned(), after.value(name).to_string())).collect()
+    };
+    if changes_of("").is_empty() {
+        return;
+    }
+    for topic in images[0].topics.iter().filter(|it| InternalTopic::of(&it.name).is_none()) {
+        let inherited = changes_of(&topic.name);
         if !inherited.is_empty() {
             plan.topic_count += 1;
             plan.topics
@@ -143,6 +143,9 @@ fn add_topics(plan: &mut Plan, server: &Configs, images: [&Image; 2]) {
 
 #[cfg(test)]
 mod tests {
+    use protocol::Uuid;
+    use protocol::messages::TopicRecord;
+
     use super::*;
     use crate::store::set;
 
@@ -159,6 +162,18 @@ mod tests {
                 decide(&Image::default(), &server, BTreeMap::new(), file).unwrap().plan.changes.remove(0);
             assert_eq!([change.before.unwrap(), change.after.unwrap()], [shown, "168"]);
         }
+    }
+
+    #[test]
+    fn a_plan_omits_the_topics_that_a_default_does_not_reach() {
+        let server = Configs::new(protocol::config::server());
+        let topics = [("t", 7), ("_schemas", 8)].map(|(name, id)| {
+            Record::from(TopicRecord { name: name.into(), topic_id: Uuid(id), ..Default::default() })
+        });
+        let file =
+            super::super::check::decide(b"unclean.leader.election.enable=true", &BTreeMap::new()).unwrap();
+        let decision = decide(&Image::default().with(&topics), &server, BTreeMap::new(), file).unwrap();
+        assert_eq!(decision.plan.topic_count, 1);
     }
 
     #[test]
