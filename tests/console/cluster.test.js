@@ -50,7 +50,7 @@ test('the replication factor changes after a preview, and a lower one needs a co
   async function preview(factor) {
     await page.goto('/topics/events/partitions');
     await choose(page, 'Change replication factor');
-    return submit(page, 'Preview', { 'New replication factor': factor });
+    return submit(page, 'Preview', { 'New factor': factor });
   }
   for (const factor of ['4', '0', 'x']) {
     await preview(factor);

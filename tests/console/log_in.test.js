@@ -256,6 +256,7 @@ test('behind nginx at /weir/, which ends TLS: log-in, links and live tail', asyn
   const url = `${await startNginx(t, suite.cluster, [node(4)], proxyLocation())}/weir/`;
   const page = await suite.browser.open(url, { user: 'admin', origins: [provider.url] });
   for (const name of ['Groups', 'Brokers', 'Overview', 'Topics', 'orders']) {
+    if (name === 'Brokers') await page.locator('.top summary', { hasText: 'Cluster' }).click();
     await Promise.all([page.waitForEvent('load'), page.getByRole('link', { name, exact: true }).first().click()]);
     const targets = [...(await page.content()).matchAll(/ (?:href|src|action)="([^"]*)"/g)].map(([, target]) => target);
     assert.deepEqual(targets.filter((target) => !new URL(target, page.url()).href.startsWith(url)), []);

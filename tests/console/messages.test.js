@@ -54,6 +54,7 @@ test('partitions are merged newest first, and searched by text, header, JSON pat
     ['from=1700000005000', range(10).map((index) => 50 + index)],
     ['until=1700000000000', range(10).reverse()],
     ['partition=1&from=8&until=10', [18, 19, 40]],
+    ['partition=1&from=last:2&until=10', [19, 40]],
     ['text="id": 42,', [42]],
     ['path=id > 40 and id < 43', [42, 41]],
     ['path=$.items[*].price > 57', [59, 58, 57]],

@@ -70,6 +70,8 @@ test('the header names the cluster, and a phone shows the content first', async 
   const link = (name) => page.getByRole('link', { name, exact: true });
   assert.deepEqual([await link('Groups').isVisible(), await link('Delete').isVisible()], [false, false]);
   await page.getByRole('button', { name: 'Menu' }).click();
+  await page.getByText('Services').click();
+  assert(await link('Deliveries').isVisible());
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/phone-menu.png` });
   await link('Groups').click();
   await page.waitForURL(/groups/);

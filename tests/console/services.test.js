@@ -2,7 +2,7 @@
 const { once } = require('node:events');
 const fs = require('node:fs');
 const http = require('node:http');
-const { assert, assertAccessible, eventually, freePort, run, setUp, shows, test } = require('./support');
+const { assert, assertAccessible, eventually, freePort, isLong, run, setUp, shows, test } = require('./support');
 const { choose, follow, submit } = require('./support/forms');
 
 const SECRET = 'a-token-of-this-test';
@@ -62,7 +62,7 @@ test('the form previews the rows, stores nothing before it is saved, and creates
   const to = `file://${suite.cluster.dir}/lake/orders`;
   assert.match(await attempt(page, 'Preview', { Name: 'new', to }), /passed its test[^]*would skip 3 stored messages/);
   assert.match(await attempt(page, 'Preview', { interval: 'soon' }), /^interval: /);
-  await page.getByText('All deliveries').click();
+  await page.getByText('Batches, tasks and rejections').click();
   const jq = '{id, total,\n place: "in \\(.city)"}';
   const rows = await attempt(page, 'Preview', { 'Start at': '1h', interval: '1', 'batch.bytes': '1MiB', jq });
   assert.match(rows, /"in <img>"[^]*"in Lisbon"[^]*rejected[^]*total\s+double/);
@@ -168,4 +168,15 @@ test('the overview has a tile for each service, and the menu has one line at 1,2
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/menu.png` });
   await menu.getByText('Functions').click();
   await page.waitForURL(/functions/);
+});
+
+// A group counts as stopped only after a minute.
+test('the overview does not advise deleting the group of a paused delivery', { skip: !isLong }, async () => {
+  const page = await suite.open();
+  await weir('delivery pause new');
+  await weir('produce returns', '{}\n');
+  await weir('group reset-offsets abandoned --topic returns --to-earliest --execute');
+  await shows(page, '/groups', /weir.delivery.new\s+delivery\s+1\s+stopped/);
+  await shows(page, '/', /Groups without members have unread messages: 1\s/);
+  assert.doesNotMatch(await page.locator('main').textContent(), /weir.delivery.new/);
 });

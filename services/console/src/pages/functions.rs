@@ -9,6 +9,7 @@ use super::deliveries::{self, last_error, state_badge};
 use crate::cells::{group_link, names, numbers, optional, some_of, topic_link};
 use crate::chart::{self, Unit};
 use crate::history::{History, Query};
+use crate::page::Page;
 use crate::prelude::*;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -21,6 +22,11 @@ async fn read(visit: &Visit) -> Result<Vec<Function>, Problem> {
     let all = Box::pin(functions::list(visit.client(), &mut remarks)).await?;
     remarks.failures.iter().for_each(|why| visit.missing("Functions", why));
     Ok(all)
+}
+
+/// Each update needs a request for each group, so a page that was slow does not update itself.
+fn page<'a>(visit: &'a Visit, title: &str) -> Page<'a> {
+    if visit.time_left().is_zero() { visit.page(title) } else { visit.page(title).refreshing() }
 }
 
 async fn list(visit: Visit) -> Outcome {
@@ -42,7 +48,7 @@ async fn list(visit: Visit) -> Outcome {
     let create = html! {
         @if deliveries::may_create(&visit) { a.button.primary href=(visit.url("/delivery/new/function")) { "Create mapping" } }
     };
-    visit.page("Functions").actions(create).refreshing().body(table.render())
+    page(&visit, "Functions").actions(create).body(table.render())
 }
 
 async fn show(visit: Visit) -> Outcome {
@@ -53,7 +59,7 @@ async fn show(visit: Visit) -> Outcome {
     let history = History::read(visit.client(), &[Query::whole(Measure::GroupLag, group)]).await;
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
     let line = history.line("Unread messages", Measure::GroupLag, group);
-    let mut page = visit.page(&function.name).crumb("Functions", visit.url("/functions")).refreshing();
+    let mut page = page(&visit, &function.name).crumb("Functions", visit.url("/functions"));
     if function.kind == Kind::Mapping && deliveries::may(&visit, Operation::AlterConfigs, &function.name) {
         page = page.actions(widgets::button(deliveries::url(&visit, &function.name).segment("edit"), "Edit"));
     }

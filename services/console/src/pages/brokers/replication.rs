@@ -14,7 +14,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
     let current = topic.partitions.iter().map(|it| it.replica_nodes.len()).max().unwrap_or(0);
     let hint = format!("The topic has {}.", format::counted(current, "replica"));
-    let field = Field::new(&visit, "factor", "New replication factor").hint(hint).required().number();
+    let field = Field::new(&visit, "factor", "New factor").hint(hint).required().number();
     let choice = form::get(Url::new(visit.here().path), html! { div.row { (field) button { "Preview" } } });
     let preview = Box::pin(preview(&visit, topic.name.to_string())).await;
     let page = sub_page(&visit, &topic, "Replication factor").problem(preview.as_ref().err().cloned());

@@ -172,7 +172,14 @@ fn fields(draft: &Draft<'_>) -> Markup {
 }
 
 fn folded(draft: &Draft<'_>, group: &[&SettingField]) -> Markup {
-    let title = group[0].group;
+    // These titles of the reference would be unclear in the form of one delivery.
+    let title = match group[0].group {
+        "All deliveries" => "Batches, tasks and rejections",
+        "Changes" => "Keys and deletes",
+        "Fitting" => "Column types",
+        "Object stores" => "Access to the object store",
+        title => title,
+    };
     let set =
         group.iter().filter(|it| !draft.value(&it.name).is_empty() || draft.has_secret(&it.name)).count();
     let is_edited = group.iter().any(|it| draft.value(&it.name) != draft.initial(&it.name));

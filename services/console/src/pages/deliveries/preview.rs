@@ -25,8 +25,9 @@ pub(super) fn render(trial: &Trial) -> Markup {
         @if trial.previews.is_empty() { (widgets::empty("There are no messages for a preview.")) }
         @else { (table("Rows", ["Message", "Row"], trial.previews.iter().map(row))) }
         @for TableForecast { name, columns } in &trial.tables {
-            @let title = if name.is_empty() { "Columns".to_owned() } else { format!("Columns of {name}") };
-            (table(&title, ["Column", "Type"], columns.iter().map(column)))
+            @let title = if trial.tables.len() == 1 { "Columns".to_owned() } else { format!("Columns of {name}") };
+            @let is_new = columns.iter().all(|it| it.is_changed);
+            (table(&title, ["Column", "Type"], columns.iter().map(|it| column(it, is_new))))
         }
     }
 }
@@ -56,12 +57,12 @@ fn row(preview: &Preview) -> Markup {
     }
 }
 
-fn column(column: &ColumnForecast) -> Markup {
+fn column(column: &ColumnForecast, is_in_new_table: bool) -> Markup {
     html! {
         td { (widgets::name(&column.name)) }
         td {
             code { (widgets::text(&column.kind)) }
-            @if column.is_changed { " " (widgets::badge(Tone::Neutral, "new or wider")) }
+            @if column.is_changed && !is_in_new_table { " " (widgets::badge(Tone::Neutral, "new or wider")) }
         }
     }
 }
