@@ -92,9 +92,10 @@ fn a_delivery_stops_while_its_owner_lacks_a_permission() {
     await_failure(
         &cluster,
         "bob",
-        "delivery alter d --dead-letter-topic mine",
+        "delivery alter d --dead-letter-topic mine --owner User:bob",
         "User:bob lacks Read on the topic t",
     );
+    await_failure(&cluster, "bob", "delivery alter d --dead-letter-topic mine", "belongs to User:alice");
     await_failure(&cluster, "bob", "delivery alter d --dry-run", "User:bob lacks Read on the topic t");
     await_failure(&cluster, "bob", "delivery alter d --jq .n --owner User:alice", "Alter on the cluster");
     run_as(&cluster, "bob", "delivery pause d").out();

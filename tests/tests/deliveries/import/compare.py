@@ -129,8 +129,7 @@ CASES = [
     Jdbc("people", "crm.people", records.people, TRANSFORMS, "last_seen", "kafka_offset"),
     Iceberg("typed", "typed", records.typed, {}, "defaulted", "defaulted"),
     Iceberg("plain", "plain", records.plain, PLAIN, "total label _overflow empty", "total label _overflow empty"),
-    Iceberg("fixed", "fixed", records.growing, PLAIN | {"iceberg.tables.evolve-schema-enabled": "false"},
-            "added user", ""),
+    Iceberg("fixed", "fixed", records.growing, PLAIN | {"iceberg.tables.evolve-schema-enabled": "false"}, "", ""),
 ]
 
 
