@@ -7,6 +7,7 @@
 //!       ├─► fetchers.rs   fetches from the source's leaders and appends batches unchanged
 //!       │     └─► log_start.rs   applies the source's record deletions
 //!       └─► groups.rs     copies the committed offsets of local groups, up to the end of the copy
+//!   state of a pair ──► partner.rs, on every broker: exchanges it with the other cluster
 //!   Produce to a copy ──► producer.rs, if allowed: writes to the source and waits until it is copied back
 //! ```
 //!
@@ -22,6 +23,8 @@ mod fetch;
 mod fetchers;
 mod groups;
 mod log_start;
+mod pair_ends;
+mod partner;
 mod producer;
 mod status;
 mod topics;
@@ -33,18 +36,24 @@ use std::sync::{Arc, Weak};
 use futures_util::future::{join, join_all};
 use host::{Disk, Host, Instant, Mutex, Task};
 use metadata::configs::Values;
+use metadata::pair::Phase;
+use metadata::pair::calls::{Call, Failure, Reply};
 use metadata::{Image, Mirror};
 use protocol::ids::PartitionId;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
 use protocol::{ErrorCode, Str};
 use tracing::Instrument;
+use wire::client::Cluster;
 
 use copying::Copying;
+use partner::Partner;
 use producer::SourceProducer;
 use status::MirrorStatus;
 
 pub use context::MirrorContext;
 pub(crate) use groups::OffsetKind;
+pub use pair_ends::freeze_copies;
+pub use partner::{Contact, change_pair};
 pub(crate) use status::CopyProgress;
 
 /// A task that is cancelled on drop.
@@ -65,6 +74,23 @@ struct RunningMirror {
     /// Lives as long as the task.
     copying: Weak<Copying>,
     task: OwnedTask,
+    /// The phase and promotion in which the mirror of a pair was started.
+    pair_state: Option<(Phase, u32)>,
+    exchange: Option<Exchange>,
+}
+
+/// The partner of a pair, and the task that contacts it.
+struct Exchange {
+    partner: Arc<Partner>,
+    _task: OwnedTask,
+}
+
+impl Exchange {
+    fn start(context: &Arc<MirrorContext>, mirror: &Mirror) -> Exchange {
+        let partner = Arc::new(Partner::new(context, mirror.clone()));
+        let run = Arc::clone(&partner).run().instrument(copying::span(&mirror.name));
+        Exchange { partner, _task: OwnedTask(context.host.spawn("pair exchange", run)) }
+    }
 }
 
 /// The running mirrors, by name.
@@ -79,9 +105,11 @@ impl Mirrors {
         let mut running = self.0.lock();
         running.retain(|name, mirror| wanted.get(name).is_some_and(|values| **values == *mirror.values));
         for (name, values) in wanted {
-            if running.contains_key(&name) {
+            let pair_state = image.configs.pair_of(&name).map(|pair| (pair.phase, pair.promotion));
+            if running.get(&name).is_some_and(|mirror| mirror.pair_state == pair_state) {
                 continue;
             }
+            let exchange = running.remove(&name).and_then(|mirror| mirror.exchange);
             let status = Arc::new(MirrorStatus::default());
             let mirror = match Mirror::parse(&name, &values) {
                 Ok(mirror) => mirror,
@@ -91,6 +119,7 @@ impl Mirrors {
                     continue;
                 }
             };
+            let exchange = pair_state.map(|_| exchange.unwrap_or_else(|| Exchange::start(context, &mirror)));
             let producer = mirror.forwards_produce.then(|| SourceProducer::new(context, &mirror)).transpose();
             let producer = producer.unwrap_or_default().map(Arc::new);
             let copying = copying::prepare(context, mirror, &status);
@@ -101,7 +130,10 @@ impl Mirrors {
                 }
             };
             let task = OwnedTask(context.host.spawn("mirror", run.instrument(copying::span(&name))));
-            running.insert(name, RunningMirror { values, status, producer, copying: weak, task });
+            running.insert(
+                name,
+                RunningMirror { values, status, producer, copying: weak, task, pair_state, exchange },
+            );
         }
     }
 
@@ -117,6 +149,31 @@ impl Mirrors {
             }
             disk.until_stalled(false).await;
         }
+    }
+
+    fn of_pair(&self) -> Option<Arc<Partner>> {
+        self.0.lock().values().find_map(|mirror| Some(Arc::clone(&mirror.exchange.as_ref()?.partner)))
+    }
+
+    /// The last response of the other cluster of a pair.
+    pub fn partner(&self) -> Option<Contact> {
+        self.of_pair()?.contact()
+    }
+
+    /// A client of that cluster, for short requests.
+    pub fn partner_link(&self) -> Option<Cluster> {
+        self.of_pair()?.cluster()
+    }
+
+    /// Why the last exchange with that cluster failed.
+    pub fn link_failure(&self) -> Option<Failure> {
+        self.of_pair()?.failure()
+    }
+
+    /// Passes a call to that cluster.
+    pub async fn relay(&self, call: &Call) -> Reply {
+        let unpaired = || Failure::Unavailable("the broker has no link to a partner".to_owned());
+        self.of_pair().ok_or_else(unpaired)?.relay(call).await
     }
 
     /// Stops all mirrors.

@@ -178,11 +178,13 @@ impl Controller {
         let (for_network, of_cluster) = (addresses.clone(), cluster_id.clone());
         let network = Network { access: access.clone(), cluster_id: of_cluster, id, addresses: for_network };
         let raft = start_raft(host, id, network, store.clone(), machine).await?;
-        let (active_sender, active) = watch::channel(Active::default());
+        let (activity, active) = watch::channel(Active::default());
         let is_dynamic = voters.is_empty() || first_voters.is_some();
         let settings = decision_settings(&config, &cluster_id, is_dynamic, first_records);
         let intervals = balancing::Intervals::of(&settings);
-        let writer = Writer::start(&access, raft.clone(), id, publisher.clone(), settings, active_sender);
+        let registration = registering::request(host, config.node_id, &config.listeners, &advertised_address);
+        let life = registration.incarnation_id;
+        let writer = Writer::start(&access, raft.clone(), id, life, publisher.clone(), settings, activity);
         let node = Arc::new(Node {
             host: host.clone(),
             access: access.clone(),
@@ -218,8 +220,6 @@ impl Controller {
             has_authorizer: has_authorizer(&config),
             table: Arc::new(dispatch::table()),
         });
-        let registration =
-            registering::request(host, config.node_id, &config.listeners, &node.advertised_address);
         let listener = listener::listen(&node, &config, &mut security).await?;
         let mut tasks = tend(&node, &store, intervals);
         tasks.extend(keep_secure(&node, &config, security));

@@ -26,11 +26,11 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::rt::Instant as _;
 use openraft::{ChangeMembers, EntryPayload, Precondition, ServerState};
-use protocol::{ErrorCode, bounds};
+use protocol::{ErrorCode, Uuid, bounds};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::draft::{ActiveTerm, Draft};
-use crate::decide::{Context, Decision, Random, Refusal, Settings, bootstrap_records};
+use crate::decide::{Context, Decision, Random, Refusal, Settings, await_partner, bootstrap_records};
 use crate::peer::PeerAccess;
 use crate::publisher::Publisher;
 use crate::raft::batches::{self, Stamp};
@@ -168,6 +168,7 @@ impl Writer {
         PeerAccess { host, timing, .. }: &PeerAccess,
         raft: Raft,
         id: RaftId,
+        incarnation_id: Uuid,
         publisher: Arc<Publisher>,
         settings: Settings,
         active: watch::Sender<Active>,
@@ -182,6 +183,7 @@ impl Writer {
             timing: Arc::clone(timing),
             raft,
             id,
+            incarnation_id,
             publisher,
             settings,
             active,
@@ -266,6 +268,8 @@ struct State {
     timing: Arc<Timing>,
     raft: Raft,
     id: RaftId,
+    /// The id with which this process registers.
+    incarnation_id: Uuid,
     publisher: Arc<Publisher>,
     settings: Settings,
     active: watch::Sender<Active>,
@@ -374,6 +378,13 @@ impl State {
             let context = Context { image: draft.delta.image(), settings: &self.settings };
             let records = bootstrap_records(&context);
             draft.add(&records);
+        }
+        let context = Context { image: draft.delta.image(), settings: &self.settings };
+        // A process that is registered has run beside an earlier active controller.
+        let registered = context.image.cluster.controller(self.id.node).map(|it| it.incarnation_id);
+        if registered != Some(self.incarnation_id) {
+            let record = await_partner(&context);
+            draft.add(record.as_slice());
         }
         self.propose(draft, Vec::new());
     }

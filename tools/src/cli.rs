@@ -50,8 +50,8 @@ pub use grammar::{DryRunByDefault, command, parse};
 pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use kubernetes::{AutoscaleArgs, PreStopArgs};
 pub use mirror::{
-    MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorRollbackArgs,
-    MirrorRunArgs, MirrorVerifyArgs,
+    MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorFailoverArgs,
+    MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorVerifyArgs,
 };
 pub use partition::{
     DiscardDamagedArgs, ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand,

@@ -4,6 +4,7 @@ pub mod cutover;
 pub mod fence;
 mod groups;
 pub mod lost_markers;
+pub mod pair;
 pub mod source;
 pub mod transactions;
 

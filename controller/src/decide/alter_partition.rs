@@ -14,7 +14,7 @@ use super::{Context, Decision, Refusal};
 const WITH_EPOCHS_FROM: i16 = 3;
 
 /// Leaves enough epochs for later leader elections.
-const LEADER_EPOCH_MAX: i32 = i32::MAX / 2;
+pub(super) const LEADER_EPOCH_MAX: i32 = i32::MAX / 2;
 
 /// AlterPartition of `version`. A partition's change is rejected if an epoch is stale or the sender is not the leader.
 pub fn alter_partition(

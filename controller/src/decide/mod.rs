@@ -27,7 +27,9 @@ mod directories;
 mod documents;
 mod elections;
 mod group_configs;
+mod leader_epochs;
 mod ownership;
+mod pair;
 mod partition_change;
 mod partitions;
 mod producer_ids;
@@ -62,6 +64,7 @@ pub use delete_topics::{TopicAccess, delete_topics};
 pub use directories::assign_replicas_to_dirs;
 pub use documents::change_documents;
 pub use elections::{balance_leaders, elect_leaders, elect_missing_leaders};
+pub use pair::{await_partner, change_pair};
 pub use partitions::create_partitions;
 pub use producer_ids::{allocate_producer_ids, dated_producer_id};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
@@ -103,6 +106,10 @@ pub struct Broken {
     pub drops_replicas_early: bool,
     /// The balancer still owns a move that an operator has replaced.
     pub keeps_balancer_notes: bool,
+    /// A promoted standby uses leader epochs that its primary may have used.
+    pub keeps_epochs_at_promotion: bool,
+    /// A primary stays one although its partner has a newer promotion.
+    pub ignores_promotions: bool,
 }
 
 /// The input of a decision.

@@ -6,6 +6,7 @@ mod brokers;
 mod configs;
 mod delegation_tokens;
 mod kafka_log;
+mod pair;
 mod partitions;
 mod random;
 mod tiering_configs;

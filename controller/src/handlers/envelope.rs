@@ -1,5 +1,5 @@
 //! Envelope (58): carries a client request forwarded by a broker, with the client's principal, or a private request
-//! between voters, a step of the balancer, or a change to the sessions of the console or to the documents of services.
+//! between voters, a step of the balancer or of a pair, or a change to the console's sessions or to documents.
 //!
 //! **Invariant:** a forwarded request runs as the principal in the envelope, never as the forwarding broker. That
 //! principal must be valid for a client.
@@ -37,6 +37,12 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
     }
     if let Some(step) = console::decode(&request.request_data) {
         let outcome = node.perform(move |context, _| Ok(decide::balancer_step(context, &step))).await;
+        return outcome
+            .map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)));
+    }
+    if let Some(change) = console::decode(&request.request_data) {
+        let outcome =
+            node.perform(move |context, random| Ok(decide::change_pair(context, &change, random))).await;
         return outcome
             .map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)));
     }

@@ -16,6 +16,7 @@ use protocol::messages::ConfigRecord;
 
 use crate::Record;
 use crate::chunked::ChunkedMap;
+use crate::pair::{self, Pair};
 
 /// Kafka's `ConfigResource.Type` codes, which are powers of two, plus Weir's own. `resource_kinds` has the
 /// properties of each type.
@@ -36,6 +37,8 @@ impl ResourceType {
     pub const SERVICE_STATE: ResourceType = ResourceType(103);
     pub const ACCESS_KEY: ResourceType = ResourceType(104);
     pub const STREAM: ResourceType = ResourceType(105);
+    /// The state of a `pair`. Clients cannot read or change this resource.
+    pub const PAIR: ResourceType = ResourceType(106);
     /// The notes of the `balancer`. Clients cannot read or change these resources.
     pub const BALANCER: ResourceType = ResourceType(109);
     /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
@@ -69,6 +72,10 @@ impl ConfigResource {
         ConfigResource { kind: ResourceType::GROUP, name: Str::from(id) }
     }
 
+    pub fn mirror(name: &str) -> ConfigResource {
+        ConfigResource { kind: ResourceType::MIRROR, name: Str::from(name) }
+    }
+
     /// The dynamic default of all brokers.
     pub fn cluster_default() -> ConfigResource {
         ConfigResource { kind: ResourceType::BROKER, name: Str::from_static("") }
@@ -82,6 +89,8 @@ pub type Values = BTreeMap<Str, Str>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Configs {
     resources: ChunkedMap<ConfigResource, Arc<Values>>,
+    /// Parsed from its resource, because requests read it.
+    pair: Option<Arc<Pair>>,
 }
 
 /// The layer that a value was found in, as reported by `DescribeConfigs`.
@@ -93,6 +102,20 @@ pub enum Source {
 }
 
 impl Configs {
+    /// None unless this cluster belongs to a pair.
+    pub fn pair(&self) -> Option<&Pair> {
+        self.pair.as_deref()
+    }
+
+    /// The pair, if this is its mirror.
+    pub fn pair_of(&self, mirror: &str) -> Option<&Pair> {
+        self.pair().filter(|pair| pair.mirror == mirror)
+    }
+
+    pub fn accepts_writes(&self) -> bool {
+        self.pair().is_none_or(|pair| pair.phase.accepts_writes())
+    }
+
     /// The configs set for a resource, if any.
     pub fn values(&self, resource: &ConfigResource) -> Option<&Arc<Values>> {
         self.resources.get(resource)
@@ -143,6 +166,9 @@ impl Configs {
     }
 
     pub(crate) fn set(&mut self, resource: &ConfigResource, name: &Str, value: Option<&Str>) {
+        if *resource == Pair::resource() && name.as_str() == pair::STATE {
+            self.pair = value.map(|text| Arc::new(Pair::decode(text)));
+        }
         let mut values = self.resources.get(resource).cloned().unwrap_or_default();
         match value {
             Some(value) => Arc::make_mut(&mut values).insert(name.detached(), value.detached()),

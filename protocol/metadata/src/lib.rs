@@ -19,6 +19,7 @@ pub mod features;
 mod image;
 pub mod mirrors;
 pub mod ownership;
+pub mod pair;
 mod partition;
 mod quorum_status;
 pub mod quotas;

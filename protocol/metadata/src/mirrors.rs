@@ -4,9 +4,10 @@
 //! mirror in the topic config `weir.mirror`. Only that mirror can write to the topic.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use protocol::Str;
 use protocol::config::{self, Configs};
+use protocol::{InternalTopic, Str};
 use regex::{Regex, RegexBuilder};
 
 use crate::configs::{ConfigResource, Values};
@@ -16,6 +17,8 @@ use crate::{Image, ResourceType};
 pub const TOPIC_MIRROR: &str = "weir.mirror";
 /// The config that is set on a mirrored topic when its cut-over begins.
 pub const TOPIC_END: &str = "weir.mirror.end";
+/// The value of `TOPIC_END` that stops a copy without its source.
+pub const END_FROZEN: &str = "frozen";
 /// A cluster with mirrors allocates producer ids far above those of its sources, because mirrored records keep their
 /// producer ids. Two producers with the same id would share their state. Clusters that mirror each other start at
 /// different ids.
@@ -68,6 +71,8 @@ pub struct Mirror {
     /// Whether producers may write to mirrored topics. Their records are forwarded to the source.
     pub forwards_produce: bool,
     pub is_paused: bool,
+    /// How long a primary waits for its partner after all controllers were down. None means unlimited.
+    pub partner_wait: Option<Duration>,
     pub syncs_configs: bool,
     pub syncs_groups: bool,
     pub syncs_acls: bool,
@@ -113,6 +118,7 @@ impl Mirror {
             on_divergence,
             forwards_produce: configs.bool("forward.produce"),
             is_paused: configs.bool("paused"),
+            partner_wait: u64::try_from(configs.long("partner.wait.ms")).ok().map(Duration::from_millis),
             syncs_configs: configs.bool("sync.topic.configs"),
             syncs_groups: configs.bool("sync.group.offsets"),
             syncs_acls: configs.bool("sync.acls"),
@@ -124,6 +130,13 @@ impl Mirror {
 
     pub fn has_topic(&self, name: &str) -> bool {
         self.topics.has(name)
+    }
+
+    /// Whether both clusters of a pair have this topic. Each keeps the topics of its coordinators for itself.
+    pub fn pairs_topic(&self, image: &Image, name: &str) -> bool {
+        InternalTopic::of(name).is_none()
+            && self.has_topic(name)
+            && crate::pair::objects::deleted_ms(image, name).is_none()
     }
 
     pub fn has_group(&self, name: &str) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{Target, dry_run, values};
+use super::{DryRunByDefault, Target, dry_run, values};
 
 #[derive(Debug, Args)]
 pub struct MirrorArgs {
@@ -43,7 +43,7 @@ pub enum MirrorCommand {
         /// Name of the mirror
         name: String,
     },
-    /// Delete a mirror. Its topics remain, and are read-only until you delete their `weir.mirror` config
+    /// Delete a mirror, or end a pair. Its topics remain, and are read-only until you delete their `weir.mirror` config
     #[command(arg = dry_run())]
     Delete {
         /// Name of the mirror
@@ -60,6 +60,12 @@ pub enum MirrorCommand {
     Rollback(MirrorRollbackArgs),
     /// Compare mirrored topics with the source, batch by batch, and report the first difference
     Verify(MirrorVerifyArgs),
+    /// Make this standby the primary of its pair while both clusters run. No record is lost or repeated
+    Switchover(MirrorRoleArgs),
+    /// Make this standby the primary of its pair because the primary is lost
+    Failover(MirrorFailoverArgs),
+    /// Make a former primary the standby of its pair, after saving the records that only it has
+    Rejoin(MirrorRoleArgs),
 }
 
 #[derive(Debug, Args)]
@@ -70,7 +76,7 @@ pub struct MirrorCreateArgs {
     #[arg(long = "source-config", visible_alias = "from", value_name = "FILE")]
     pub from: PathBuf,
     /// Topics to copy, as a regular expression that matches the whole name; may be repeated
-    #[arg(short, long = "topics", required = true, value_name = "PATTERN")]
+    #[arg(short, long = "topics", required_unless_present = "standby", value_name = "PATTERN")]
     pub topics: Vec<String>,
     /// Topics to exclude even if they match --topics; may be repeated
     #[arg(short = 'x', long = "exclude", value_name = "PATTERN")]
@@ -82,6 +88,37 @@ pub struct MirrorCreateArgs {
     /// A setting of the mirror, e.g. bytes.per.second.max=50000000; may be repeated. docs/reference/settings.md lists them
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub set: Vec<String>,
+    /// Make this cluster the standby of the source, which must be Weir. By default, all topics and groups are copied
+    #[arg(long)]
+    pub standby: bool,
+    /// Client properties file with which the primary reaches this cluster. Default: the --from file with the addresses
+    /// of this cluster
+    #[arg(long, requires = "standby", value_name = "FILE")]
+    pub back: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct MirrorRoleArgs {
+    /// Name of the mirror
+    pub name: String,
+    /// Change the roles
+    #[arg(long)]
+    pub execute: bool,
+    #[command(flatten)]
+    pub preview: DryRunByDefault,
+}
+
+#[derive(Debug, Args)]
+pub struct MirrorFailoverArgs {
+    #[command(flatten)]
+    pub role: MirrorRoleArgs,
+    /// Cut the topics to a point at which every transaction is whole. The records after it are saved
+    #[arg(long)]
+    pub whole_transactions: bool,
+    /// Promote this cluster even if the primary responds, partitions have no leader, or it has not rejoined. In a
+    /// primary that waits for its partner, end the wait
+    #[arg(long)]
+    pub force: bool,
 }
 
 #[derive(Debug, Args)]

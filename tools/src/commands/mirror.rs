@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::client::{Client, check_code, to_message};
 use admin::configs::{self, EntityKind};
-use admin::mirrors::{self, cutover, ends, known, left_out, settings_of};
+use admin::mirrors::{self, cutover, ends, known, left_out, pair, settings_of};
 use admin::wait_limit::WaitLimit;
 use protocol::messages::AlterConfigsRequest;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -28,6 +28,7 @@ mod pause;
 mod plan;
 mod progress_file;
 mod rollback;
+mod standby;
 mod verify;
 
 /// The interval between the two samples that give the copy rate.
@@ -38,6 +39,7 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
     match command {
         MirrorCommand::Plan(args) => plan::run(&client, args).await,
         MirrorCommand::Access(args) => access::run(&client, args).await,
+        MirrorCommand::Create(args) if args.standby => standby::create(&client, args).await,
         MirrorCommand::Create(args) => create(&client, wait_limit, args).await,
         MirrorCommand::List => list(&client).await,
         MirrorCommand::Describe { name } => describe(&client, &name).await,
@@ -51,8 +53,12 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
         MirrorCommand::Resume { name } => set_paused(&client, name, false).await,
         MirrorCommand::Delete { name } => {
             settings_of(&client, &name).await?;
-            delete(&client, &name).await?;
-            Ok(Output::single(&[("mirror", name.into()), ("deleted", true.into())]))
+            let mut output = Output::single(&[("mirror", name.as_str().into()), ("deleted", true.into())]);
+            match pair::of_mirror(&client, &name).await? {
+                Some(_) => output.remarks.notes = Box::pin(pair::dissolve(&client, &name)).await?,
+                None => delete(&client, &name).await?,
+            }
+            Ok(output)
         }
         MirrorCommand::Cutover(args) => cut_over(&client, wait_limit, args).await,
         MirrorCommand::Run(args) if client.is_dry_run => mirror_maker::preview(&args.file, &args.clusters),
@@ -61,14 +67,24 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
             mirror_maker::run(&client.host, &args.file, &args.clusters, args.metrics.as_deref()).await?;
             Ok(Output::new(&[]))
         }
-        MirrorCommand::Rollback(args) => rollback::run(&client, wait_limit, args).await,
+        MirrorCommand::Rollback(args) => {
+            pair::check_ordinary(&client, &args.name).await?;
+            rollback::run(&client, wait_limit, args).await
+        }
+        MirrorCommand::Switchover(args) => standby::switchover(&client, wait_limit, args).await,
+        MirrorCommand::Failover(args) => standby::failover(&client, wait_limit, args).await,
+        MirrorCommand::Rejoin(args) => standby::rejoin(&client, wait_limit, args).await,
         MirrorCommand::Verify(args) => verify::run(&client, wait_limit, args).await,
     }
 }
 
-async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) -> Result<Output, String> {
+fn name_of(args: &MirrorCreateArgs) -> String {
     let of_file = || args.from.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-    let name = args.name.clone().or_else(of_file).unwrap_or_default();
+    args.name.clone().or_else(of_file).unwrap_or_default()
+}
+
+async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) -> Result<Output, String> {
+    let name = name_of(&args);
     if !configs::set_values(client, EntityKind::Mirror, &name).await?.is_empty() {
         return Err(format!(
             "mirror {name} already exists; change it with `weir config set mirror {name} topics=...`"
@@ -96,11 +112,15 @@ async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) 
 
 /// Builds the mirror's settings from the client properties file and the command line.
 fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String> {
-    let mut settings = client_config::portable_settings(&args.from)?;
+    settings_from(&args.from, args)
+}
+
+fn settings_from(file: &Path, args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String> {
+    let mut settings = client_config::portable_settings(file)?;
     // Ignore other settings, because producers and consumers may share the file.
     settings.retain(|name, value| config::mirror().get(name).is_some() && !value.is_empty());
     if !settings.contains_key("bootstrap.servers") {
-        return Err(format!("{}: bootstrap.servers must be set to the source cluster", args.from.display()));
+        return Err(format!("{}: bootstrap.servers must be set to the source cluster", file.display()));
     }
     let lists = [("topics", &args.topics), ("topics.exclude", &args.exclude), ("groups", &args.groups)];
     for (name, patterns) in lists.into_iter().filter(|(_, patterns)| !patterns.is_empty()) {
@@ -115,7 +135,7 @@ fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String>
     for name in ["sync.acls", "sync.client.quotas"] {
         settings.entry(name.to_owned()).or_insert_with(|| "true".to_owned());
     }
-    if !args.exclude.is_empty() {
+    if !args.exclude.is_empty() && !args.standby {
         // Keep the default exclusions.
         let default =
             config::mirror().get("topics.exclude").and_then(|d| d.default_value()).map(|v| v.to_string());

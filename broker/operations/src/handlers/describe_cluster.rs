@@ -2,6 +2,8 @@
 //!
 //! Weir's own fields add this broker's recent measurements and problems, or carry a call to a service.
 
+mod pair;
+
 use std::sync::Arc;
 
 use broker::ServiceCalls;
@@ -39,6 +41,14 @@ pub async fn handle(
             ..Default::default()
         });
     }
+    if !request.pair_call.is_empty() {
+        let pair_reply = Box::pin(pair::handle(&broker, &cx, &request.pair_call)).await;
+        return Reply::Now(DescribeClusterResponse {
+            endpoint_type: BROKERS,
+            pair_reply,
+            ..Default::default()
+        });
+    }
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
@@ -54,6 +64,14 @@ pub async fn handle(
         let message = format!("A request may have at most {QUERIES_MAX} series queries");
         return Reply::Now(refused(ErrorCode::InvalidRequest, message));
     }
+    Reply::Now(describe(&broker, &cx, &request))
+}
+
+fn describe(
+    broker: &BrokerServer,
+    cx: &Context,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
     let image = broker.metadata.current();
     let listener = &cx.listener().name;
     let entries =
@@ -78,13 +96,13 @@ pub async fn handle(
     if request.include_cluster_authorized_operations {
         let allowed = cx.allowed(Operation::Describe, Resource::CLUSTER);
         response.cluster_authorized_operations = if allowed {
-            broker.authorized_operations(&cx, ResourceType::Cluster, Resource::CLUSTER.name)
+            broker.authorized_operations(cx, ResourceType::Cluster, Resource::CLUSTER.name)
         } else {
             0
         };
     }
-    add_history(&broker, &cx, &request, &mut response);
-    Reply::Now(response)
+    add_history(broker, cx, request, &mut response);
+    response
 }
 
 /// The broker does not look into the call. Without the service, the reply is empty, as that of an earlier release.

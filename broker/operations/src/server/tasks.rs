@@ -241,7 +241,7 @@ impl BrokerServer {
         });
     }
 
-    fn mirror_context(&self) -> Arc<MirrorContext> {
+    pub(crate) fn mirror_context(&self) -> Arc<MirrorContext> {
         Arc::new(MirrorContext {
             host: self.host.clone(),
             config: Arc::clone(&self.config),

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use host::Instant;
 use metadata::Mirror;
-use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
+use metadata::mirrors::{END_FROZEN, TOPIC_END, TOPIC_MIRROR};
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::NamedPartition;
 
@@ -82,6 +82,7 @@ pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Re
     // A wrong address fails here. Afterwards, the cut-over waits for brokers that restart.
     client.metadata(Some(&[])).await?;
     let client = &client.reconnecting();
+    super::pair::check_ordinary(client, &options.name).await?;
     let options = Options { source: options.source.as_ref().map(Client::reconnecting), ..options };
     let clock = client.host.clock();
     let mut cutover = Cutover::new(client, &options, wait_limit.deadline(clock.now())).await?;
@@ -179,7 +180,7 @@ impl<'a> Cutover<'a> {
         let begun = self.prepare().await?;
         match (can_freeze, self.source.is_some()) {
             (true, true) => self.set_end("freezing", "frozen").await?,
-            (true, false) => self.set_end("frozen", "frozen").await?,
+            (true, false) => self.set_end(END_FROZEN, "frozen").await?,
             (false, true) => self.set_end("complete", "ended").await?,
             (false, false) => self.set_end("now", "ended").await?,
         }

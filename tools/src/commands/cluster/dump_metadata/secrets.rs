@@ -103,7 +103,10 @@ fn is_secret(kind: ResourceType, name: &str, value: &str) -> bool {
                 // The files of stored configurations are kept as they were typed.
                 name == KEY_SECRET || name.starts_with("file.")
             }
-            ResourceType::DELIVERY | ResourceType::DELETED_TOPICS | ResourceType::BALANCER => false,
+            ResourceType::DELIVERY
+            | ResourceType::DELETED_TOPICS
+            | ResourceType::BALANCER
+            | ResourceType::PAIR => false,
             _ => true,
         }
 }

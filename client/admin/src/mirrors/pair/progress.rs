@@ -1,0 +1,135 @@
+//! The reports of all brokers of a cluster, and their comparison with the other cluster.
+
+use std::collections::BTreeMap;
+
+use metadata::pair::Pair;
+use metadata::pair::calls::{Failure, Report, TopicEnds};
+use protocol::Str;
+use wire::client::NamedPartition;
+
+use crate::AdminError;
+
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) obstacle: Option<String>,
+    pub(super) link_failure: Option<Failure>,
+    pub(super) notes: Vec<String>,
+    /// By topic id.
+    pub(super) topics: BTreeMap<String, TopicEnds>,
+    partitions: usize,
+}
+
+impl Progress {
+    /// Fails unless all reports belong to the state `pair`.
+    pub(super) fn of(pair: &Pair, reports: Vec<Report>) -> Result<Progress, AdminError> {
+        let versions: Vec<i64> =
+            reports.iter().map(|it| it.pair.as_ref().map_or(0, |it| it.version)).collect();
+        if versions.iter().any(|version| *version > pair.version) {
+            return Err(Failure::Outdated.into());
+        }
+        if versions.iter().min() != Some(&pair.version) {
+            return Err(Failure::Unavailable("a broker has not received the last change".to_owned()).into());
+        }
+        let mut all = Progress::default();
+        for report in reports {
+            all.obstacle = all.obstacle.or(report.obstacle);
+            all.link_failure = all.link_failure.or(report.link_failure);
+            all.notes.extend(report.notes);
+            all.partitions = all.partitions.max(report.partitions);
+            for (id, topic) in report.ends {
+                let known = all.topics.entry(id).or_insert_with(|| topic.clone());
+                known.waiting.extend(topic.waiting);
+                for (index, end) in topic.ends {
+                    // A replaced leader may report the partition too.
+                    known.ends.entry(index).and_modify(|other| *other = end.max(*other)).or_insert(end);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) fn offline(&self) -> Option<String> {
+        let reported: usize = self.topics.values().map(|topic| topic.ends.len()).sum();
+        (reported < self.partitions)
+            .then(|| format!("{} partition(s) have no leader", self.partitions - reported))
+    }
+
+    /// Why the work of the phase is not complete in the whole cluster.
+    pub(super) fn unfinished(&self) -> Option<String> {
+        self.obstacle.clone().or_else(|| self.offline())
+    }
+
+    pub(super) fn copies(&self) -> Vec<NamedPartition> {
+        let mut partitions = Vec::new();
+        for topic in self.topics.values().filter(|topic| topic.is_copy) {
+            let name = Str::from(topic.name.as_str());
+            partitions.extend(topic.ends.keys().map(|index| (name.clone(), *index)));
+        }
+        partitions.sort();
+        partitions
+    }
+
+    /// The first partition of the primary that this standby does not copy, or whose two ends `is_enough` rejects.
+    pub(super) fn difference(&self, primary: &Progress, is_enough: fn(&i64, &i64) -> bool) -> Option<String> {
+        self.unfinished().or_else(|| {
+            primary.topics.iter().find_map(|(id, source)| {
+                let name = &source.name;
+                match self.topics.get(id).filter(|topic| topic.is_copy) {
+                    Some(copy) if source.is_paired && copy.is_paired => difference(copy, source, is_enough),
+                    Some(_) => Some(format!(
+                        "topic {name} is copied, but the settings topics and topics.exclude do not select it in both \
+                         clusters"
+                    )),
+                    None => source.is_paired.then(|| format!("topic {name} is not copied")),
+                }
+            })
+        })
+    }
+
+    /// The offsets of the primary that this standby lacks.
+    pub(super) fn lag(&self, primary: &Progress) -> i64 {
+        let both = primary.topics.iter().filter_map(|(id, source)| Some((self.topics.get(id)?, source)));
+        let lags = both.flat_map(|(copy, source)| {
+            source.ends.iter().map(move |(index, end)| (end - copy.ends.get(index).unwrap_or(&0)).max(0))
+        });
+        lags.fold(0, i64::saturating_add)
+    }
+}
+
+fn difference(copy: &TopicEnds, source: &TopicEnds, is_enough: fn(&i64, &i64) -> bool) -> Option<String> {
+    source.ends.iter().find_map(|(index, end)| {
+        let why = match (copy.ends.get(index), copy.waiting.get(index)) {
+            (None, _) => "it is not copied".to_owned(),
+            (_, Some(why)) => why.clone(),
+            (Some(own), _) if is_enough(own, end) => return None,
+            (Some(own), _) => format!("it ends at offset {own}, and in the primary at {end}"),
+        };
+        Some(format!("{}-{index}: {why}", source.name))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(id: &str, ends: &[(i32, i64)]) -> Report {
+        let ends = ends.iter().copied().collect();
+        let topic =
+            TopicEnds { name: "t".into(), is_paired: true, is_copy: true, ends, ..TopicEnds::default() };
+        Report { partitions: 2, ends: [(id.to_owned(), topic)].into(), ..Report::default() }
+    }
+
+    #[test]
+    fn a_standby_is_equal_only_with_every_partition_of_the_same_topic_compared() {
+        let of = |reports| Progress::of(&Pair::default(), reports).unwrap();
+        let primary = of(vec![report("a", &[(0, 5)]), report("a", &[(0, 3), (1, 7)])]);
+        let found = |standby| of(vec![standby]).difference(&primary, i64::eq);
+        assert_eq!(found(report("a", &[(0, 5), (1, 7)])), None);
+        assert!(found(report("a", &[(0, 3), (1, 7)])).unwrap().contains("offset 3"));
+        assert!(found(report("a", &[(0, 5)])).unwrap().contains("no leader"));
+        assert!(found(report("b", &[(0, 5), (1, 7)])).unwrap().contains("not copied"));
+        let mut waiting = report("a", &[(0, 5), (1, 7)]);
+        waiting.ends.get_mut("a").unwrap().waiting.insert(1, "denied".into());
+        assert_eq!(found(waiting).unwrap(), "t-1: denied");
+    }
+}

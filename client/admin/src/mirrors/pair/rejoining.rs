@@ -1,0 +1,60 @@
+//! Makes a former primary the standby. Its brokers first save the records that only it has.
+
+use metadata::pair::calls::{Call, Step};
+use metadata::pair::{Pair, Phase};
+
+use super::progress::Progress;
+use super::side::Side;
+use super::{Options, Outcome, conflict};
+use crate::mirrors::saved;
+use crate::wait_limit::{Deadline, WaitLimit};
+use crate::{AdminError, Client};
+
+/// `client` may belong to either cluster: the promotion numbers decide which one follows.
+pub async fn rejoin(
+    client: &Client,
+    wait_limit: WaitLimit,
+    options: &Options,
+) -> Result<Outcome, AdminError> {
+    let own = Side::own(client).pair(&options.name).await?;
+    let client = &client.reconnecting();
+    let here = Side::own(client);
+    let there = Side::partner(client);
+    let other = there.read(&own.partner).await?.partner_of(&own)?.clone();
+    let own = here.learn(own, &other, options.executes).await?;
+    let other = there.learn(other, &own, options.executes).await?;
+    let is_primary_here = own.phase.is_primary();
+    let (side, follower, primary) = if is_primary_here { (there, other, own) } else { (here, own, other) };
+    if !primary.phase.is_primary() {
+        return Err(conflict("neither cluster is the primary").with_advice("; see `weir mirror failover`"));
+    }
+    let deadline = wait_limit.deadline(client.host.clock().now());
+    let progress = side.progress(&follower, &deadline).await?;
+    let cluster = &follower.cluster;
+    if follower.phase == Phase::Standby && progress.obstacle.is_none() {
+        return Ok(Outcome::unchanged(&primary, &format!("cluster {cluster} is the standby already")));
+    }
+    let mut notes = progress.notes;
+    if !options.executes {
+        notes.push(format!(
+            "cluster {cluster} would save the records that only it has, and become the standby"
+        ));
+        return Ok(Outcome::changed(&primary, notes));
+    }
+    let unfinished = |why: &str| format!("the rejoin is not finished; run the command again: {why}");
+    Box::pin(follow(side, &follower, &deadline)).await.map_err(|error| error.context(unfinished))?;
+    match is_primary_here {
+        true => notes.extend(Box::pin(saved::summary(client)).await?),
+        false => {
+            notes.push("run `weir mirror saved list` in the primary to see the saved records".to_owned())
+        }
+    }
+    Ok(Outcome::changed(&primary, notes))
+}
+
+async fn follow(side: Side<'_>, follower: &Pair, deadline: &Deadline) -> Result<(), AdminError> {
+    let rejoining = side.take(follower, Step::BeginRejoin).await?;
+    side.until(Call::Progress, &rejoining, deadline, Progress::unfinished).await?;
+    let standby = side.take(&rejoining, Step::FinishRejoin).await?;
+    side.progress(&standby, deadline).await.map(drop)
+}

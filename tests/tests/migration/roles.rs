@@ -1,0 +1,129 @@
+//! Tests the commands that change the roles of a pair, and that only one of its clusters accepts writes.
+
+use serde_json::json;
+use tests::command::{Cli, weir};
+use tests::process::Node;
+use tests::wait::WAIT;
+
+struct Site {
+    nodes: Vec<Node>,
+    cli: Cli,
+}
+
+impl Site {
+    fn start(id: &str, nodes: u32) -> Site {
+        let nodes = Node::cluster(nodes, &[&format!("cluster.id={id}"), "offsets.topic.num.partitions=1"]);
+        Site { cli: Cli(Node::bootstrap_of(&nodes)), nodes }
+    }
+
+    fn file(&self) -> String {
+        let file = self.nodes[0].dir.path().join("link.properties");
+        std::fs::write(&file, format!("bootstrap.servers={}", self.cli.0)).unwrap();
+        file.display().to_string()
+    }
+
+    fn run(&self, line: &str) {
+        self.cli.run(line).out();
+    }
+
+    fn assert_state(&self, state: &str) {
+        assert_eq!(self.cli.rows("mirror list", &["state"]), json!([[state]]));
+    }
+
+    fn assert_rejects_writes(&self) {
+        assert_ne!(weir(&self.cli.0, "produce t -v 99 --timeout 1").code, 0);
+    }
+
+    fn await_records(&self, expected: impl Iterator<Item = u32>) {
+        let expected: Vec<u32> = expected.collect();
+        WAIT.until("the topic exists", || self.cli.run("topic offsets t").code == 0);
+        WAIT.until("the records are there", || {
+            let mut found = self.cli.consume("t -f earliest -e");
+            found.sort_unstable();
+            found == expected
+        });
+    }
+}
+
+/// A primary and its standby, which both have the numbers 0 to 9.
+fn paired(primary_nodes: u32) -> [Site; 2] {
+    let east = Site::start("east", primary_nodes);
+    let west = Site::start("west", 1);
+    east.cli.create("t", primary_nodes);
+    east.cli.produce("t", 0..10);
+    west.run(&format!("mirror create dr --standby --from {}", east.file()));
+    west.await_records(0..10);
+    [east, west]
+}
+
+#[test]
+fn a_switchover_needs_execute_and_can_be_repeated() {
+    let [east, west] = paired(1);
+    west.run("mirror switchover dr");
+    east.assert_state("primary");
+    for (old, new, end) in [(&east, &west, 20), (&west, &east, 30)] {
+        new.run("mirror switchover dr --execute");
+        new.run("mirror switchover dr --execute");
+        old.assert_rejects_writes();
+        new.cli.produce("t", end - 10..end);
+        old.await_records(0..end);
+    }
+    east.run("mirror delete dr");
+    west.cli.await_rows("mirror list", &["mirror"], &json!([]));
+    west.assert_rejects_writes();
+    east.cli.produce("t", 30..32);
+}
+
+#[test]
+fn wrong_commands_and_links_change_nothing() {
+    let [east, west] = paired(1);
+    let other = Site::start("other", 1);
+    other.cli.create("own", 1);
+    west.cli.assert_fails("mirror failover dr --execute", "still running");
+    west.cli.assert_fails("mirror failover typo --execute", "no pair");
+    west.cli.assert_fails("mirror cutover dr --source-is-lost", "belongs to a pair");
+    other.cli.assert_fails(&format!("mirror create dr --standby --from {}", east.file()), "of its own");
+    east.cli.assert_fails(&format!("mirror create dr --standby --from {}", west.file()), "already paired");
+    west.run(&format!("config set mirror dr bootstrap.servers={}", other.cli.0));
+    west.cli.assert_fails("mirror switchover dr --execute", "leads to cluster other");
+    east.assert_state("primary");
+    west.await_records(0..10);
+    assert_ne!(west.cli.run("topic describe own").code, 0);
+}
+
+#[test]
+fn a_running_primary_stops_at_a_forced_failover_and_rejoins() {
+    let [east, west] = paired(1);
+    west.run("mirror pause dr");
+    east.cli.produce("t", 10..20);
+    west.run("mirror failover dr --force");
+    west.assert_rejects_writes();
+    west.run("mirror failover dr --force --execute");
+    west.cli.produce("t", 20..40);
+    east.cli.await_rows("mirror list", &["state"], &json!([["deposed"]]));
+    east.assert_rejects_writes();
+    east.cli.assert_fails("mirror switchover dr --execute", "mirror rejoin");
+    west.run("mirror rejoin dr");
+    east.await_records(0..20);
+    west.run("mirror rejoin dr --execute");
+    east.run("mirror rejoin dr --execute");
+    east.await_records((0..10).chain(20..40));
+}
+
+#[test]
+fn a_primary_waits_for_a_dead_standby_only_after_all_its_controllers_were_down() {
+    let [mut east, mut west] = paired(3);
+    east.run("config set mirror dr partner.wait.ms=-1");
+    west.nodes[0].kill();
+    for node in &mut east.nodes {
+        node.stop();
+        Node::launch_all(std::slice::from_mut(node));
+    }
+    east.cli.produce("t", 10..12);
+    east.nodes.iter_mut().for_each(Node::kill);
+    Node::launch_all(&mut east.nodes);
+    east.assert_state("waiting");
+    east.assert_rejects_writes();
+    east.run("config set mirror dr partner.wait.ms=1000");
+    east.cli.produce("t", 12..14);
+}
