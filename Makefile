@@ -69,7 +69,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults balancer frameworks deliveries functions aws console mirror-long upgrade differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults balancer frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
@@ -114,6 +114,9 @@ console: build test-deps ## run the long browser tests of the console
 
 mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
 	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test migration -- --nocapture kafka_is_mirrored_exactly repeated_disconnects
+
+standby: build test-deps ## run five client libraries and Kafka Streams through switchovers and a fail-over of two secured clusters
+	STANDBY=long cargo test --release --locked --workspace --test migration running_clients -- --include-ignored --nocapture --test-threads 1
 
 upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=a5a8a259, and roll back (the first run builds it)
 	RELEASED_WEIR="$(CURDIR)/target/released/$(FROM)/weir" cargo test --release --locked --workspace --test release rolling_upgrade -- --ignored --nocapture

@@ -8,6 +8,7 @@
 #                                        with -access behind its name a client only logs in, by each mechanism
 #                                        NAME-transactions reads commands: java, java-2.8, java-2.1, librdkafka, franz-go
 #                                        NAME-share reads commands: java, java-4.3, java-4.2, librdkafka, franz-go
+#                                        NAME-steady produces and consumes: java, librdkafka, franz-go, sarama, kafkajs
 #   tests/runtimes.sh serializers LANGUAGE URL write|read   Confluent's serializers for python, go or javascript
 #   tests/runtimes.sh handler RUNTIME NAME   becomes a Lambda handler on python, go or java; `invoke NAME PORT` serves one
 #   tests/runtimes.sh avro               compares pairs of schemas with Apache Avro's Java library
@@ -280,7 +281,7 @@ build_go_serializers() {
 
 build_go_client() {
   if ! cat "$here"/clients/go/{go.mod,scenario.go,*/*.go} | cmp -s - "$clients/go/.done"; then
-    say "building the client of Go: franz-go"
+    say "building the clients of Go: franz-go, sarama"
     mkdir -p "$clients/go"
     PATH=$("$here/go.sh"):$PATH
     (cd "$here/clients/go" && go build -o "$clients/go/scenario" . && go build -o "$clients/go/" ./*/)
@@ -355,6 +356,10 @@ run_client() {
     java-4.2-share) class_path="$(java_client 4.2.0):$jars/libs/*" jvm "$here/clients/java/Share.java" "$@" ;;
     librdkafka-share) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_share.py" "$@" ;;
     franz-go-share) exec "$clients/go/share" "$@" ;;
+    java-steady) jvm "$here/clients/java/Steady.java" "$@" ;;
+    librdkafka-steady) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_steady.py" "$@" ;;
+    franz-go-steady | sarama-steady) exec "$clients/go/steady" "${name%-steady}" "$@" ;;
+    kafkajs-steady) NODE_PATH=$clients/javascript/node_modules exec node "$here/clients/javascript/steady.js" "$@" ;;
     franz-go-throughput) exec "$clients/go/throughput" "$@" ;;
     slow-store) exec "$clients/go/slowstore" "$@" ;;
     *) say "no such client: $name"; exit 2 ;;
@@ -428,7 +433,7 @@ case ${1:-} in
       java-2.8 | java-4.2 | java-4.3) command -v javac >/dev/null && has_java_clients ;;
       old-kafka | java-2.1) command -v javac >/dev/null && [ -e "$old_jars/.done" ] ;;
       librdkafka | aiokafka) [ -e "$clients/python/.done" ] ;;
-      franz-go) [ -e "$clients/go/.done" ] ;;
+      franz-go | sarama) [ -e "$clients/go/.done" ] ;;
       kafkajs) [ -e "$clients/javascript/.done" ] ;;
       serializers-*) [ -e "$clients/$2/.done" ] ;;
       handlers) has_handlers ;;
@@ -453,5 +458,5 @@ case ${1:-} in
   s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,24p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,25p' "$0" >&2; exit 2 ;;
 esac

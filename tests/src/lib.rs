@@ -13,6 +13,7 @@ pub mod load;
 pub mod member;
 pub mod process;
 pub mod random;
+pub mod relay;
 pub mod secured;
 pub mod signed_token;
 pub mod sim;

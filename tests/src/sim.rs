@@ -150,9 +150,30 @@ impl LeaderEpochs {
     }
 }
 
+/// Distinguishes the clusters of one world, whose nodes have the same ids.
+#[derive(Clone, Copy)]
+struct Site {
+    host_prefix: &'static str,
+    cluster_id: Uuid,
+}
+
+impl Site {
+    const FIRST: Site = Site { host_prefix: "", cluster_id: CLUSTER_ID };
+    const SECOND: Site = Site { host_prefix: "far-", cluster_id: Uuid(CLUSTER_ID.0 + 1) };
+
+    fn controller(self, id: i32) -> String {
+        format!("{}c{id}", self.host_prefix)
+    }
+
+    fn broker(self, id: i32) -> String {
+        format!("{}b{id}", self.host_prefix)
+    }
+}
+
 /// See the module.
 pub struct Cluster {
-    pub world: World,
+    pub world: Arc<World>,
+    site: Site,
     pub controllers: Vec<(i32, Node)>,
     pub brokers: Vec<(i32, Node)>,
     pub active_log: ActiveLog,
@@ -165,21 +186,40 @@ pub struct Cluster {
 impl Cluster {
     /// Starts its machines on empty disks.
     pub fn start(seed: u64, layout: Layout, broken: Broken) -> Cluster {
-        let world = World::new(seed);
+        Cluster::start_at(Arc::new(World::new(seed)), Site::FIRST, SimStore::new(seed), layout, broken)
+    }
+
+    /// Starts a second cluster with the same layout in the same world. The driver is close to both.
+    pub fn start_partner(&self, round_trip: Duration) -> Cluster {
+        let store = SimStore::new(self.world.random());
+        let partner =
+            Cluster::start_at(Arc::clone(&self.world), Site::SECOND, store, self.layout, self.broken);
+        for (_, near) in self.machines() {
+            partner.machines().for_each(|(_, far)| self.world.set_distance(near, far, round_trip));
+        }
+        partner
+    }
+
+    /// The controllers and brokers, with their ids.
+    pub fn machines(&self) -> impl Iterator<Item = &(i32, Node)> {
+        self.controllers.iter().chain(&self.brokers)
+    }
+
+    fn start_at(world: Arc<World>, site: Site, store: SimStore, layout: Layout, broken: Broken) -> Cluster {
         let controllers: Vec<(i32, Node)> =
-            (1..=layout.controllers).map(|id| (id, world.node(&format!("c{id}")))).collect();
+            (1..=layout.controllers).map(|id| (id, world.node(&site.controller(id)))).collect();
         let brokers: Vec<(i32, Node)> =
-            (11..11 + layout.brokers).map(|id| (id, world.node(&format!("b{id}")))).collect();
+            (11..11 + layout.brokers).map(|id| (id, world.node(&site.broker(id)))).collect();
         if broken.believes_cache {
             brokers.iter().for_each(|(_, machine)| machine.keep_cache());
         }
         let (active_log, running) = Default::default();
-        let store = SimStore::new(seed);
-        let cluster = Cluster { world, controllers, brokers, active_log, layout, store, running, broken };
+        let cluster =
+            Cluster { world, site, controllers, brokers, active_log, layout, store, running, broken };
         if layout.changes_voters {
             cluster.format_first_voters();
         }
-        for (id, _) in cluster.controllers.iter().chain(&cluster.brokers) {
+        for (id, _) in cluster.machines() {
             cluster.run(*id);
         }
         cluster
@@ -197,8 +237,9 @@ impl Cluster {
         for voter in voters.keys() {
             let (host, voters) = (self.machine(voter.node).host(), voters.clone());
             let RaftId { node, directory } = *voter;
+            let cluster_id = self.site.cluster_id;
             let meta =
-                format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={node}\ndirectory.id={directory}\n");
+                format!("version=1\ncluster.id={cluster_id}\nnode.id={node}\ndirectory.id={directory}\n");
             let inner = host.clone();
             let task = host.spawn("format", async move {
                 let dir = Path::new(METADATA_DIR);
@@ -219,18 +260,17 @@ impl Cluster {
 
     /// Id and address of each controller: those that vote, or might.
     fn voters(&self) -> Vec<(i32, String)> {
-        self.controllers.iter().map(|(id, _)| (*id, format!("c{id}:9093"))).collect()
+        self.controllers.iter().map(|(id, _)| (*id, format!("{}:9093", self.site.controller(*id)))).collect()
     }
 
     /// Id and address of each broker.
     pub fn addresses(&self) -> Vec<(i32, String)> {
-        self.brokers.iter().map(|(id, _)| (*id, format!("b{id}:9092"))).collect()
+        self.brokers.iter().map(|(id, _)| (*id, format!("{}:9092", self.site.broker(*id)))).collect()
     }
 
     /// The machine of a controller or of a broker.
     pub fn machine(&self, id: i32) -> &Node {
-        let mut all = self.controllers.iter().chain(&self.brokers);
-        &all.find(|(of, _)| *of == id).expect("it is a machine of this cluster").1
+        &self.machines().find(|(of, _)| *of == id).expect("it is a machine of this cluster").1
     }
 
     /// The brokers whose programs run.
@@ -282,7 +322,7 @@ impl Cluster {
                 true => SecurityProtocol::SaslPlaintext,
                 false => SecurityProtocol::Plaintext,
             },
-            address: format!("c{id}:9093"),
+            address: format!("{}:9093", self.site.controller(id)),
         };
         let min_isr = (Str::from("min.insync.replicas"), Str::from("2"));
         let secured = self.layout.is_secured.then(security::properties).into_iter().flatten();
@@ -295,7 +335,7 @@ impl Cluster {
             joining: self.joining(),
             listeners: vec![listen],
             metadata_dir: PathBuf::from(METADATA_DIR),
-            cluster_id: Some(CLUSTER_ID.into()),
+            cluster_id: Some(self.site.cluster_id.into()),
             session_timeout: if self.layout.has_default_times {
                 DEFAULT_SESSION_TIMEOUT
             } else {
@@ -337,7 +377,7 @@ impl Cluster {
         let flushes = self.layout.flushes && !self.broken.never_flushes;
         let own = [
             ("node.id", id.to_string()),
-            ("listeners", format!("PLAINTEXT://b{id}:9092")),
+            ("listeners", format!("PLAINTEXT://{}:9092", self.site.broker(id))),
             (found_by, controllers.join(",")),
             ("weir.flush.on.acknowledge", flushes.to_string()),
             (
@@ -363,7 +403,7 @@ impl Cluster {
             own.into_iter().chain(rack).chain(shared).map(|(name, value)| (name.to_owned(), value)).collect();
         let configs = Configs::parse(config::server(), &settings).expect("the settings are well-formed");
         let mut config = BrokerConfig::from_server(configs).expect("the settings are a broker's");
-        config.cluster_id = Some(CLUSTER_ID.into());
+        config.cluster_id = Some(self.site.cluster_id.into());
         config.broken = self.broken.broker;
         config
     }
@@ -411,8 +451,7 @@ impl Cluster {
 
     /// Pauses all machines for a while. Hours then pass without the cost of their heartbeats.
     pub fn suspend(&self, duration: Duration) -> impl Future<Output = ()> + Send + use<> {
-        let machines: Vec<Node> =
-            self.controllers.iter().chain(&self.brokers).map(|(_, one)| one.clone()).collect();
+        let machines: Vec<Node> = self.machines().map(|(_, one)| one.clone()).collect();
         let clock = self.world.host().clock().clone();
         async move {
             machines.iter().for_each(Node::pause);

@@ -54,6 +54,8 @@ struct State {
     /// The nodes that are powered off.
     dark: BTreeSet<NodeId>,
     latency: (Duration, Duration),
+    /// Added to the latency from one node to another.
+    distances: BTreeMap<(NodeId, NodeId), Duration>,
     losses_per_million: u64,
 }
 
@@ -85,6 +87,7 @@ impl Network {
             cut: BTreeSet::new(),
             dark: BTreeSet::new(),
             latency: (Duration::from_micros(50), Duration::from_micros(500)),
+            distances: BTreeMap::new(),
             losses_per_million: 0,
         };
         Arc::new(Network { executor, state: Mutex::new(state) })
@@ -97,6 +100,16 @@ impl Network {
     pub(crate) fn set_latency(&self, min: Duration, max: Duration) {
         assert!(min <= max, "a latency between {min:?} and {max:?}");
         self.state.lock().latency = (min, max);
+    }
+
+    pub(crate) fn set_distance(&self, a: NodeId, b: NodeId, one_way: Duration) {
+        self.state.lock().distances.extend([((a, b), one_way), ((b, a), one_way)]);
+    }
+
+    fn distance_to(&self, from: NodeId, address: &str) -> Duration {
+        let state = self.state.lock();
+        let to = address.rsplit_once(':').and_then(|(name, _)| state.names.get(name));
+        to.and_then(|to| state.distances.get(&(from, *to))).copied().unwrap_or_default()
     }
 
     pub(crate) fn set_losses(&self, per_million: u64) {
@@ -152,9 +165,10 @@ impl Network {
         let latency = self.latency() + extra;
         let now = self.executor.now();
         let at = {
-            let mut state = self.state.lock();
+            let state = &mut *self.state.lock();
             let Some(link) = state.links.get_mut(&link) else { return };
-            link.last_arrival = link.last_arrival.max(now + latency);
+            let distance = state.distances.get(&(link.from, link.to)).copied().unwrap_or_default();
+            link.last_arrival = link.last_arrival.max(now + latency + distance);
             link.last_arrival
         };
         let this = Arc::clone(self);

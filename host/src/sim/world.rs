@@ -145,6 +145,11 @@ impl World {
         self.network.set_latency(min, max);
     }
 
+    /// Adds to the latency between two nodes, as if they were in different regions.
+    pub fn set_distance(&self, a: &Node, b: &Node, round_trip: Duration) {
+        self.network.set_distance(a.id, b.id, round_trip / 2);
+    }
+
     /// A seeded random number for a test's decisions.
     pub fn random(&self) -> u64 {
         self.executor.random()

@@ -11,11 +11,11 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub(super) fn count(&mut self, event: &'static str) {
+    pub fn count(&mut self, event: &'static str) {
         *self.happened.entry(event).or_default() += 1;
     }
 
-    pub(super) fn report(&mut self, violation: &str, details: std::fmt::Arguments<'_>) {
+    pub fn report(&mut self, violation: &str, details: std::fmt::Arguments<'_>) {
         if self.broken.iter().filter(|line| line.starts_with(violation)).count() < EXAMPLES_PER_VIOLATION_MAX
         {
             tracing::error!("{violation}: {details}");

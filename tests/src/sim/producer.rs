@@ -100,7 +100,7 @@ pub async fn idempotent(client: Client, topic: &'static str, partitions: i32, na
 }
 
 /// Gets a producer id from any broker; None if the client is stopped first.
-async fn producer_id(client: &Client) -> Option<(ProducerId, i16)> {
+pub async fn producer_id(client: &Client) -> Option<(ProducerId, i16)> {
     let request = InitProducerIdRequest {
         transactional_id: None,
         transaction_timeout_ms: i32::MAX,

@@ -60,8 +60,13 @@ pub fn check(run: Run, default_count: u64, progress: &[&'static str], per_seed_m
 
 /// Asserts that one of the first `count` seeds reports the injected bug as the expected violation.
 pub fn find(run: Run, count: u64, broker: broker::Broken, violation: &str) {
+    find_with(run, count, Broken { broker, ..Default::default() }, violation);
+}
+
+/// Like `find`, for a bug in any component.
+pub fn find_with(run: Run, count: u64, broken: Broken, violation: &str) {
     let shows = |seed| {
-        let outcome = outcome(run, seed, Broken { broker, ..Default::default() });
+        let outcome = outcome(run, seed, broken);
         println!("seed {seed}: {:#?}", outcome.broken);
         outcome.broken.iter().any(|line| line.starts_with(violation))
     };

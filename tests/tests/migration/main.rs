@@ -3,3 +3,5 @@
 
 mod mirror;
 mod mirror_maker;
+mod roles;
+mod running_clients;

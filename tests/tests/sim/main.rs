@@ -22,6 +22,7 @@ mod restore;
 mod self_healing;
 mod service_faults;
 mod share_and_streams;
+mod standby;
 mod tiered_cases;
 mod tiered_topics;
 mod transaction_cases;

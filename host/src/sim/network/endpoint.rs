@@ -109,7 +109,8 @@ impl NetSource for SimNet {
         Box::pin(async move {
             let mut again = CONNECT_AGAIN;
             loop {
-                let round_trip = self.network.latency() + self.network.latency();
+                let distance = self.network.distance_to(self.life.node, &address);
+                let round_trip = self.network.latency() + self.network.latency() + 2 * distance;
                 sleep(&self.network.executor, round_trip).await;
                 if !self.is_alive() {
                     return Err(io::ErrorKind::NetworkDown.into());

@@ -20,6 +20,8 @@ pub struct Fetched {
     pub records: Vec<Record>,
     /// The offset of the next fetch.
     pub next: i64,
+    /// The leader epoch of the last batch.
+    pub epoch: Option<i32>,
     pub last_stable: i64,
     pub high_watermark: i64,
 }
@@ -50,9 +52,11 @@ pub(crate) fn without_aborted(data: PartitionData, from: i64) -> Fetched {
     upcoming.sort_by_key(|aborted| -aborted.first_offset);
     let (mut aborting, mut records, mut next) = (BTreeSet::new(), Vec::new(), from);
     let bytes = data.records.as_ref().and_then(Records::to_bytes).unwrap_or_default();
+    let mut epoch = None;
     // The last batch may be incomplete.
     for batch in batches(bytes).map_while(Result::ok) {
         next = batch.header.next_offset().0;
+        epoch = Some(batch.header.leader_epoch.0);
         while let Some(aborted) = upcoming.pop_if(|aborted| aborted.first_offset < next) {
             aborting.insert(aborted.producer_id);
         }
@@ -69,7 +73,13 @@ pub(crate) fn without_aborted(data: PartitionData, from: i64) -> Fetched {
             records.push(Record { partition: data.partition_index, offset: record.offset.0, value });
         }
     }
-    Fetched { records, next, last_stable: data.last_stable_offset, high_watermark: data.high_watermark }
+    Fetched {
+        records,
+        next,
+        epoch,
+        last_stable: data.last_stable_offset,
+        high_watermark: data.high_watermark,
+    }
 }
 
 pub fn is_abort_marker(batch: &Batch) -> bool {

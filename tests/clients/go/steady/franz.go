@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+type franzClient target
+
+func (c franzClient) connect(options ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(options,
+		kgo.SeedBrokers(c.bootstrap),
+		kgo.DialTLSConfig(c.tls),
+		kgo.SASL(scram.Auth{User: c.user, Pass: c.password}.AsSha512Mechanism()),
+		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
+	)...)
+	check(err)
+	return client
+}
+
+func (c franzClient) producer(acknowledged func([]byte)) sender {
+	client := c.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	return func(partition int32, value []byte) {
+		record := &kgo.Record{Topic: c.topic, Partition: partition, Value: value}
+		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
+			check(err)
+			acknowledged(value)
+		})
+	}
+}
+
+func (c franzClient) consume(group, protocol string) {
+	options := []kgo.Opt{
+		kgo.ConsumerGroup(group),
+		kgo.ConsumeTopics(c.topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
+		kgo.AutoCommitInterval(commitInterval),
+	}
+	if protocol == "consumer" {
+		options = append(options, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
+	}
+	client := c.connect(options...)
+	for {
+		fetches := client.PollFetches(context.Background())
+		// The client reports a lost group session and a truncation here, and continues.
+		fetches.EachError(func(_ string, _ int32, err error) { log.Println(protocol, err) })
+		fetches.EachRecord(func(record *kgo.Record) { fmt.Println(protocol, string(record.Value)) })
+	}
+}

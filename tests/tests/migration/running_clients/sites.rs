@@ -1,0 +1,131 @@
+//! A pair of secured clusters with equal node ids and separate authorities, and the bootstrap name of their clients.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use tests::command::Arguments as _;
+use tests::process::{free_port, root, runtimes};
+use tests::relay::Relay;
+use tests::secured::Secured;
+use tests::wait::{WAIT, ensure};
+
+use super::application::PARTITIONS;
+use super::is_long;
+use super::program::Program;
+
+/// The user and its ACLs are created only in the first cluster.
+pub(super) const USER: &str = "app";
+pub(super) const PASSWORD: &str = "password-of-app";
+const MIRROR: &str = "pair";
+const SETTINGS: &[&str] = &[
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    "group.initial.rebalance.delay.ms=0",
+];
+
+pub(super) struct Sites {
+    pub(super) clusters: [Secured; 2],
+    pub(super) bootstrap: String,
+    /// The path of a file with the certificates of both authorities.
+    pub(super) authorities: String,
+    name: Relay,
+}
+
+fn read(cluster: &Secured, file: &str) -> String {
+    std::fs::read_to_string(cluster.dir.join(file)).unwrap()
+}
+
+/// Returns the path.
+fn write(cluster: &Secured, file: &str, text: &str) -> String {
+    let path = cluster.dir.join(file);
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+/// The link uses another listener than the clients.
+fn link_file(cluster: &Secured) -> String {
+    let text =
+        format!("{}\nbootstrap.servers={}\n", read(cluster, "admin.properties"), cluster.node_bootstrap());
+    write(cluster, "link.properties", &text)
+}
+
+impl Sites {
+    pub(super) fn start() -> Sites {
+        let clusters = [(); 2].map(|()| Secured::start(if is_long() { 3 } else { 1 }, SETTINGS));
+        let authorities = clusters.each_ref().map(|cluster| read(cluster, "authority.pem")).concat();
+        let port = free_port();
+        let sites = Sites {
+            bootstrap: format!("127.0.0.1:{port}"),
+            authorities: write(&clusters[0], "authorities.pem", &authorities),
+            name: Relay::between(port, clusters[0].nodes[0].port),
+            clusters,
+        };
+        sites.clusters[0].set_user(USER, PASSWORD);
+        sites.admin(
+            0,
+            &format!("acl add --allow-principal User:{USER} --topic * --group * --transactional-id *"),
+        );
+        let [from, back] = sites.clusters.each_ref().map(link_file);
+        sites.clusters[1]
+            .administer(&["mirror", "create", MIRROR, "--standby", "--from", &from, "--back", &back], "");
+        sites
+    }
+
+    pub(super) fn admin(&self, site: usize, line: &str) -> String {
+        self.clusters[site].administer(&line.to_list(), "")
+    }
+
+    pub(super) fn create_topic(&self, topic: &str) {
+        self.admin(0, &format!("topic create {topic} --partitions {PARTITIONS}"));
+    }
+
+    pub(super) fn execute(&self, site: usize, command: &str) {
+        let output =
+            self.clusters[site].admin(&["mirror", command, MIRROR, "--execute", "--timeout", "120"], "");
+        eprintln!("weir mirror {command}:\n{}{}", output.out, output.err);
+        assert_eq!(output.code, 0);
+    }
+
+    pub(super) fn switch_name_to(&self, site: usize) {
+        self.name.switch_to(self.clusters[site].nodes[0].port);
+    }
+
+    pub(super) fn await_copied_offsets(&self, group: &str) {
+        WAIT.every_ms(500).until(&format!("the standby has the offsets of {group}"), || {
+            let output = self.clusters[1].admin(&["group", "describe", group, "-o", "json"], "");
+            let rows: Vec<Value> = serde_json::from_str(&output.out).unwrap_or_default();
+            let committed = rows.iter().filter(|row| row["current_offset"].is_u64());
+            ensure(committed.count() == PARTITIONS, output.out + &output.err)
+        });
+    }
+
+    /// The committed records of a topic.
+    pub(super) fn records(&self, site: usize, topic: &str) -> Vec<Value> {
+        let consume =
+            format!("consume {topic} --from earliest --exit-at-end --read-committed --timeout 60 -o json");
+        self.admin(site, &consume).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    pub(super) fn saved_values(&self, site: usize, topic: &str) -> BTreeSet<String> {
+        let output = self.admin(site, &format!("mirror replay {MIRROR} --records --topic {topic} -o json"));
+        let rows: Vec<Value> = serde_json::from_str(&output).unwrap();
+        rows.iter().map(|row| row["value"].as_str().unwrap().to_owned()).collect()
+    }
+
+    /// Starts the word count of `tests/frameworks` with exactly-once.
+    pub(super) fn start_streams(&self) -> Program {
+        ["counts", "left", "right", "joined"].into_iter().for_each(|topic| self.create_topic(topic));
+        let cluster = &self.clusters[0];
+        let access = read(cluster, &cluster.client_file(USER, "SCRAM-SHA-512", USER, PASSWORD));
+        let mut command = runtimes::script();
+        command
+            .arg("java")
+            .arg(root().join("tests/frameworks/Streams.java"))
+            .arg(&self.bootstrap)
+            .args(access.lines())
+            .arg(format!("ssl.truststore.location={}", self.authorities))
+            .arg(format!("state.dir={}", cluster.dir.join("state").display()))
+            .args(["processing.guarantee=exactly_once_v2", "replication.factor=-1"]);
+        Program::start("Kafka Streams", &mut command)
+    }
+}

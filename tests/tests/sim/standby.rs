@@ -1,0 +1,100 @@
+//! A pair of clusters that are 100 ms apart, under load. A fault follows one step of each command.
+//!
+//! The seeds enumerate the combinations of steps and faults, and the default seeds cover all of them.
+
+mod faults;
+mod ledger;
+mod operator;
+mod sites;
+mod wide_topic;
+mod workload;
+
+use controller::decide;
+use tests::sim::chaos::Outcome;
+use tests::sim::{Broken, seeds};
+
+use faults::{Disaster, FAULTS};
+use operator::Command;
+use sites::{SECOND, Sites};
+
+const SWITCHOVERS_PER_SEED: u64 = 3;
+/// Each disaster occurs with and without the cut to whole transactions.
+const DISASTER_VARIANTS: u64 = 2 * Disaster::ALL.len() as u64;
+const PROGRESS: [&str; 3] = [ledger::ACKNOWLEDGED, ledger::COMMITTED, ledger::OFFSET_COMMITTED];
+
+fn switch_over(sites: Sites, seed: u64) -> Outcome {
+    for round in 0..SWITCHOVERS_PER_SEED {
+        sites.execute(Command::Switchover, Some(seed * SWITCHOVERS_PER_SEED + round));
+        sites.await_progress();
+    }
+    sites.finish()
+}
+
+fn switchovers(seed: u64, broken: Broken) -> Outcome {
+    switch_over(Sites::start(seed, broken), seed)
+}
+
+/// Loses the primary while the mirror lags, and finally makes it the primary again.
+fn disaster(seed: u64, broken: Broken) -> Outcome {
+    let sites = Sites::start(seed, broken);
+    let variant = (seed + seed / Command::Failover.steps()) % DISASTER_VARIANTS;
+    let disaster = Disaster::ALL[variant as usize / 2];
+    sites.workload.ledger().cuts = variant % 2 == 1;
+    if sites.below(3) == 0 {
+        sites.execute(Command::Switchover, None);
+        sites.await_progress();
+    }
+    sites.lose_primary(disaster);
+    sites.execute(Command::Failover, Some(seed));
+    sites.pass(2 * SECOND);
+    sites.recover_old_primary(disaster);
+    sites.execute(Command::Rejoin, Some(seed));
+    sites.await_progress();
+    sites.execute(Command::Switchover, None);
+    sites.await_progress();
+    sites.finish()
+}
+
+#[test]
+fn sim_switchovers_lose_and_repeat_nothing() {
+    let combinations = Command::Switchover.steps() * FAULTS.len() as u64;
+    seeds::check(switchovers, combinations.div_ceil(SWITCHOVERS_PER_SEED), &PROGRESS, 10);
+}
+
+#[test]
+fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
+    let progress = [&PROGRESS[..], &[ledger::SAVED]].concat();
+    seeds::check(disaster, Command::Failover.steps() * FAULTS.len() as u64, &progress, 5);
+}
+
+#[test]
+fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
+    let hasty = |seed, broken| {
+        let mut sites = Sites::start(seed, broken);
+        sites.options.skips_catching_up = true;
+        switch_over(sites, seed)
+    };
+    seeds::find_with(hasty, 4, Broken::default(), ledger::LOST_OFFSET);
+}
+
+#[test]
+fn sim_finds_a_promotion_that_keeps_the_leader_epochs() {
+    let controller = decide::Broken { keeps_epochs_at_promotion: true, ..Default::default() };
+    seeds::find_with(
+        disaster,
+        DISASTER_VARIANTS,
+        Broken { controller, ..Default::default() },
+        ledger::SKIPPED,
+    );
+}
+
+#[test]
+fn sim_finds_a_primary_that_ignores_a_newer_promotion() {
+    let controller = decide::Broken { ignores_promotions: true, ..Default::default() };
+    seeds::find_with(
+        disaster,
+        DISASTER_VARIANTS,
+        Broken { controller, ..Default::default() },
+        ledger::TWO_WRITERS,
+    );
+}

@@ -1,0 +1,198 @@
+//! The two clusters of a run, and the checks that look inside them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use admin::client::ClientConfig;
+use admin::mirrors::pair::{self, Link, Options};
+use host::sim::World;
+use metadata::pair::{Pair, Phase};
+use tests::history::transactions::FinalState;
+use tests::sim::chaos::Outcome;
+use tests::sim::connections::Endpoints;
+use tests::sim::invariants::{equal_logs, in_sync};
+use tests::sim::transactions::consumer::final_state;
+use tests::sim::{Broken, Cluster, Layout};
+
+use super::ledger::{STUCK, TWO_WRITERS};
+use super::workload::{COUNTS, PARTITIONS, PROBES, RECORDS, Workload};
+
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const LIMIT: Duration = Duration::from_secs(90);
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_millis(5);
+const MIRROR: &str = "pair";
+const SETTINGS: &[(&str, &str)] = &[
+    ("default.replication.factor", "3"),
+    ("transaction.state.log.num.partitions", "2"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
+];
+
+pub(super) struct Sites {
+    pub(super) clusters: [Cluster; 2],
+    pub(super) workload: Workload,
+    pub(super) options: Options,
+}
+
+impl Sites {
+    /// Starts both clusters, pairs them, and starts the clients.
+    pub(super) fn start(seed: u64, broken: Broken) -> Sites {
+        Sites::start_with(seed, Sites::layout(), broken)
+    }
+
+    pub(super) fn layout() -> Layout {
+        Layout { controllers: 3, brokers: 3, flushes: true, settings: SETTINGS, ..Layout::default() }
+    }
+
+    pub(super) fn start_with(seed: u64, layout: Layout, broken: Broken) -> Sites {
+        let first = Cluster::start(seed, layout, broken);
+        let second = first.start_partner(ROUND_TRIP);
+        let clusters = [first, second];
+        let sites = Sites {
+            workload: Workload::new(clusters.each_ref().map(Endpoints::of)),
+            clusters,
+            options: Options { name: MIRROR.to_owned(), executes: true, ..Options::default() },
+        };
+        sites.await_brokers();
+        for topic in [RECORDS, COUNTS, PROBES] {
+            sites.create_topic(topic, PARTITIONS);
+        }
+        sites.create_pair();
+        sites.workload.start();
+        sites.await_progress();
+        sites.pass(3 * SECOND);
+        sites
+    }
+
+    pub(super) fn create_topic(&self, name: &'static str, partitions: i32) {
+        let client = self.workload.connect(self.primary()).client;
+        assert!(self.run(async move { client.create_topic(name, partitions, (3, 2), LIMIT).await }));
+    }
+
+    fn create_pair(&self) {
+        let to = |site| BTreeMap::from([("bootstrap.servers".to_owned(), self.bootstrap(site).join(","))]);
+        let link = Link { name: MIRROR.to_owned(), to_primary: to(0), to_standby: to(1) };
+        let [primary, standby] = [0, 1].map(|site| self.admin(site));
+        self.run(async move { pair::create(&standby, &primary, link).await }).unwrap();
+    }
+
+    fn bootstrap(&self, site: usize) -> Vec<String> {
+        self.clusters[site].addresses().into_iter().map(|(_, address)| address).collect()
+    }
+
+    pub(super) fn admin(&self, site: usize) -> admin::Client {
+        let config = ClientConfig {
+            bootstrap: self.bootstrap(site),
+            client_id: "operator".to_owned(),
+            timeout: 10 * SECOND,
+            connect_timeout: SECOND,
+            security: None,
+        };
+        admin::Client::new(self.world().host(), &config, false)
+    }
+
+    pub(super) fn world(&self) -> &World {
+        &self.clusters[0].world
+    }
+
+    pub(super) fn below(&self, limit: u64) -> u64 {
+        self.world().random() % limit
+    }
+
+    pub(super) fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
+        self.world().block_on(LIMIT, work).unwrap()
+    }
+
+    pub(super) fn primary(&self) -> usize {
+        self.workload.ledger().primary
+    }
+
+    /// The committed state of each cluster.
+    pub(super) fn states(&self) -> [Pair; 2] {
+        let state = |cluster: &Cluster| cluster.committed()?.image.configs.pair().cloned();
+        self.clusters.each_ref().map(|cluster| state(cluster).unwrap_or_default())
+    }
+
+    fn tick(&self) {
+        self.world().run_for(TICK);
+        let states = self.states();
+        let mut ledger = self.workload.ledger();
+        if ledger.lost.is_none() && states.iter().all(|state| state.phase.accepts_writes()) {
+            ledger.findings.report(TWO_WRITERS, format_args!("{states:?}"));
+        }
+        for (id, error) in self.clusters.iter().flat_map(Cluster::take_failed) {
+            ledger.findings.report("a node failed", format_args!("{id}: {error}"));
+        }
+    }
+
+    pub(super) fn pass(&self, duration: Duration) {
+        (0..duration.as_millis() / TICK.as_millis()).for_each(|_| self.tick());
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        !self.workload.ledger().findings.broken.is_empty()
+    }
+
+    /// Waits for a condition, unless the run has already failed.
+    pub(super) fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        let deadline = self.world().now() + LIMIT;
+        while !self.has_failed() && !condition() {
+            self.tick();
+            if self.world().now() > deadline {
+                let states = self.states();
+                self.workload.ledger().findings.report(STUCK, format_args!("{what}: {states:?}"));
+            }
+        }
+    }
+
+    fn await_brokers(&self) {
+        let is_complete = |cluster: &Cluster| {
+            let image = cluster.committed().map(|committed| committed.image).unwrap_or_default();
+            cluster.live_brokers().into_keys().filter(|id| image.cluster.is_active(*id)).count() == 3
+                && in_sync::lacking(cluster).is_empty()
+        };
+        self.until("all brokers are in sync", || self.clusters.iter().all(is_complete));
+    }
+
+    /// Waits until both clusters are healthy, and every client works at the primary.
+    pub(super) fn await_progress(&self) {
+        self.await_brokers();
+        self.workload.ledger().working.clear();
+        self.until("all clients work", || self.workload.works());
+        self.pass(SECOND);
+    }
+
+    fn read(&self, site: usize, topic: &'static str) -> FinalState {
+        self.run(final_state(Endpoints::of(&self.clusters[site]), topic, PARTITIONS, &[])).unwrap()
+    }
+
+    fn await_equal_clusters(&self) {
+        let is_equal = |topic| {
+            let [first, second] = [0, 1].map(|site| self.read(site, topic));
+            let is_stable = first.ends.values().all(|(last_stable, end)| last_stable == end);
+            is_stable && first.ends == second.ends && first.logs == second.logs
+        };
+        self.until("the clusters are equal and have no open transaction", || {
+            self.pass(SECOND);
+            self.states()[1 - self.primary()].phase == Phase::Standby && is_equal(RECORDS) && is_equal(COUNTS)
+        });
+    }
+
+    /// Stops the clients, and compares their ledger with the clusters.
+    pub(super) fn finish(self) -> Outcome {
+        self.workload.ledger().is_stopped = true;
+        self.pass(2 * SECOND);
+        self.await_equal_clusters();
+        let records = self.read(self.primary(), RECORDS);
+        let counts = self.read(self.primary(), COUNTS);
+        let saved = self.saved_values();
+        let differences: Vec<String> =
+            self.clusters.iter().flat_map(|cluster| self.run(equal_logs::check(cluster))).collect();
+        let mut ledger = self.workload.ledger();
+        ledger.check_records(&records.logs, &saved);
+        ledger.check_transactions(&counts.logs, &saved);
+        let findings = std::mem::take(&mut ledger.findings);
+        let broken = [findings.broken, differences].concat();
+        Outcome { trace: self.world().trace_hash(), broken, happened: findings.happened }
+    }
+}
