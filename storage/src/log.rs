@@ -95,6 +95,8 @@ pub struct LogConfig {
     pub flush_ms: i64,
     /// `producer.id.expiration.ms`
     pub producer_expiration: Duration,
+    /// The first leader epoch after the last fail-over from another cluster, or 0. Batches before it may be missing.
+    pub failover_epoch: i32,
 }
 
 impl Default for LogConfig {
@@ -110,6 +112,7 @@ impl Default for LogConfig {
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             producer_expiration: Duration::from_secs(24 * 3600),
+            failover_epoch: 0,
         }
     }
 }

@@ -198,6 +198,14 @@ impl ProducerState {
         matches!(self.decide(batch), Ok(Verdict::Duplicate { .. }))
     }
 
+    /// Whether a batch that is out of order comes after all known ones. A gap in a transaction would commit a part of it.
+    pub(crate) fn follows_gap(&self, batch: &BatchHeader) -> bool {
+        let Some(producer) = self.producers.get(&batch.producer_id.0) else { return false };
+        let distance = batch.base_sequence.wrapping_sub(producer.last_sequence()) & i32::MAX;
+        let is_later = batch.producer_epoch > producer.epoch || (1..=i32::MAX / 2).contains(&distance);
+        is_later && !batch.is_transactional() && producer.transaction_first_offset.is_none()
+    }
+
     fn check_sequence(id: i64, producer: &Producer, batch: &BatchHeader) -> Result<(), ProducerError> {
         let last = producer.last_sequence();
         let found = batch.base_sequence;

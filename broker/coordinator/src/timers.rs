@@ -36,6 +36,15 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
+    /// Moves the later deadlines of the selected keys to `limit_ms`.
+    pub fn limit(&mut self, limit_ms: i64, is_selected: impl Fn(&K) -> bool) {
+        let later = self.by_deadline.iter().rev().take_while(|(deadline, _)| *deadline > limit_ms);
+        let keys: Vec<K> = later.map(|(_, key)| key).filter(|key| is_selected(key)).cloned().collect();
+        for key in keys {
+            self.set(key, limit_ms);
+        }
+    }
+
     pub fn next_deadline_ms(&self) -> Option<i64> {
         self.by_deadline.first().map(|(deadline, _)| *deadline)
     }

@@ -224,6 +224,10 @@ impl<K: Kind> Coordinator<K> {
 
     /// Starts and closes shards after a metadata change. The replicas must have applied the change already.
     pub fn update_shards(&self, before: &Image, image: &Image, changes: &Changes) {
+        if before.configs.pair() != image.configs.pair() {
+            // The phase of a pair can end sessions and transactions.
+            self.all_shards().iter().for_each(|shard| shard.queue.notify());
+        }
         let topic = image.topics.by_name(Self::TOPIC);
         let topic_id = topic.map(|topic| topic.id);
         let has_changed = before.topics.by_name(Self::TOPIC).map(|topic| topic.id) != topic_id

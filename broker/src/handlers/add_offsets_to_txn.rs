@@ -27,6 +27,9 @@ pub async fn handle(
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(ErrorCode::GroupAuthorizationFailed));
     }
+    if let Err(error) = broker.check_coordinates(&cx) {
+        return Reply::Now(response(error));
+    }
     let topic = InternalTopic::ConsumerOffsets;
     let index = match locate(&broker.metadata.current(), topic, &request.group_id) {
         Some(location) => location.partition,

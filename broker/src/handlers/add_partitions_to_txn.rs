@@ -80,6 +80,8 @@ fn add(
             ErrorCode::TransactionalIdAuthorizationFailed
         } else if !may_write(&partition.0) {
             ErrorCode::TopicAuthorizationFailed
+        } else if let Err(error) = broker.check_coordinates(cx) {
+            error
         } else if !broker.transactions.knows(partition) {
             ErrorCode::UnknownTopicOrPartition
         } else {

@@ -34,6 +34,9 @@ pub async fn handle(
     if let Err(error) = broker.groups.check_restored_for(request.member_epoch) {
         return Reply::Now(refused(error));
     }
+    if let Err(error) = broker.check_members(&cx) {
+        return Reply::Now(refused(error));
+    }
     // A member joins with epoch 0.
     let is_new = request.member_epoch == 0;
     let beat = ConsumerHeartbeat {

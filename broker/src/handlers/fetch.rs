@@ -173,6 +173,10 @@ impl Fetch {
         if is_new && cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
             cx.mark_as_follower();
         }
+        if follower.is_none() && request.session_epoch > 0 {
+            // The client must name all partitions, so that each of them gets an error.
+            broker.check_reads(&cx).map_err(|_| ErrorCode::FetchSessionIdNotFound)?;
+        }
         let requested = session_request(&image, &cx, follower, request);
         let has_invalid_bytes_max = requested.terms.has_invalid_bytes_max;
         let (session, mut requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;
@@ -274,6 +278,9 @@ impl Fetch {
         if requested.topic.id().is_some_and(|id| id != topic.id) {
             // The requested topic was deleted, and a new topic has its name.
             return Err(ErrorCode::InconsistentTopicId);
+        }
+        if self.follower.is_none() {
+            self.broker.check_reads(&self.cx)?;
         }
         let id = PartitionId { topic_id: topic.id, partition: requested.partition };
         self.broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use coordinator::share_state::ShareKey;
 use metadata::Image;
 use protocol::messages::find_coordinator_response::Coordinator;
-use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, MetadataResponse};
 use protocol::{ErrorCode, InternalTopic, Str};
 use security::denial;
 use wire::{Context, Operation, Reply, Resource};
 
+use super::{referral, standby};
 use crate::broker::Broker;
 use crate::cluster::auto_creation::Requester;
 use crate::coordinators::{Location, locate};
@@ -27,8 +28,12 @@ pub async fn handle(
     request: FindCoordinatorRequest,
 ) -> Reply<FindCoordinatorResponse> {
     let image = broker.metadata.current();
+    let partner = match standby::is_referred(&cx, &image) {
+        true => Some(Box::pin(referral::coordinators(&broker, &cx)).await),
+        false => None,
+    };
     let find = |key: &Str| {
-        let found = find(&broker, &cx, &image, request.key_type, key);
+        let found = find(&broker, &cx, &image, partner.as_ref(), request.key_type, key);
         let (error, (node_id, host, port)) = match found {
             Ok(node) => (ErrorCode::None, node),
             Err(error) => (error, (-1, Str::default(), -1)),
@@ -65,6 +70,7 @@ fn find(
     broker: &Arc<Broker>,
     cx: &Context,
     image: &Image,
+    partner: Option<&MetadataResponse>,
     kind: i8,
     key: &str,
 ) -> Result<(i32, Str, i32), ErrorCode> {
@@ -79,6 +85,10 @@ fn find(
         SHARE => return Err(ErrorCode::ClusterAuthorizationFailed),
         _ => return Err(ErrorCode::InvalidRequest),
     };
+    if let Some(partner) = partner {
+        let found = referral::coordinator(partner, topic, key).ok_or(ErrorCode::CoordinatorNotAvailable);
+        return found.inspect_err(|_| cx.disconnect());
+    }
     let key = match kind {
         SHARE => &ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?.to_string(),
         _ => key,

@@ -14,7 +14,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: HeartbeatRequest)
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = check_group_id(&request.group_id) {
+    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_members(&cx)) {
         return Reply::Now(response(error));
     }
     if broker.groups.awaits_restore() {

@@ -63,7 +63,8 @@ fn check(broker: &Broker, cx: &Context, request: &InitProducerIdRequest) -> Resu
         Some(_) if !(1..=timeout_ms_max).contains(&request.transaction_timeout_ms) => {
             Err(ErrorCode::InvalidTransactionTimeout)
         }
-        _ => Ok(()),
+        Some(_) => broker.check_coordinates(cx),
+        None => Ok(()),
     }
 }
 

@@ -31,6 +31,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed));
     }
+    if let Err(error) = broker.check_members(&cx) {
+        return Reply::Now(refused(error));
+    }
     let group = request.group_id.clone();
     let join = Join {
         request,

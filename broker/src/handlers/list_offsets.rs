@@ -68,6 +68,10 @@ pub async fn handle(
         partitions.for_each(|partition| partition.error_code = ErrorCode::UnknownServerError.code());
         return Reply::Now(response);
     }
+    if let Err(error) = broker.check_reads(&cx) {
+        denied.extend(request.topics.iter().map(|topic| refused_topic(topic, error)));
+        return Reply::Now(ListOffsetsResponse { topics: denied, ..Default::default() });
+    }
     // Only brokers may ask about the share groups of a partition.
     for requested in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if !requested.unread_readers.is_empty() && !cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {

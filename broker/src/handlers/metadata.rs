@@ -11,6 +11,7 @@ use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
+use super::{referral, standby};
 use crate::broker::Broker;
 use crate::cluster::auto_creation::Requester;
 use crate::cluster::topic_view::{self, PartitionView};
@@ -23,10 +24,23 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
         return Reply::Now(refused);
     }
     let image = broker.metadata.current();
-    let reply = ResponseBuilder { broker: &broker, cx: &cx, image: &image, request: &request };
-    let topics = reply.topics();
+    let is_for_referral = !request.listener.is_empty();
+    if is_for_referral && !cx.allowed(Operation::Describe, Resource::CLUSTER) {
+        return Reply::Now(MetadataResponse::default());
+    }
+    let listener = if is_for_referral { &request.listener } else { &cx.listener().name };
+    let reply = ResponseBuilder { broker: &broker, cx: &cx, listener, image: &image, request: &request };
+    if standby::is_referred(&cx, &image)
+        && let Some(response) = Box::pin(reply.of_partner()).await
+    {
+        return Reply::Now(response);
+    }
+    let mut topics = reply.topics();
+    if standby::hides_epochs(&image) && (is_for_referral || !standby::is_weir(&cx)) {
+        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.leader_epoch = -1);
+    }
     let mut response = MetadataResponse {
-        brokers: listed_brokers(&image, &cx.listener().name),
+        brokers: listed_brokers(&image, listener),
         cluster_id: Some(broker.cluster_id.clone()),
         controller_id: broker.controller_for_clients(&image),
         topics,
@@ -87,11 +101,38 @@ fn refuse(cx: &Context, request: &MetadataRequest) -> Option<MetadataResponse> {
 struct ResponseBuilder<'a> {
     broker: &'a Arc<Broker>,
     cx: &'a Context,
+    listener: &'a Str,
     image: &'a Image,
     request: &'a MetadataRequest,
 }
 
 impl ResponseBuilder<'_> {
+    /// The response of the other cluster, limited to the permissions of the client.
+    async fn of_partner(&self) -> Option<MetadataResponse> {
+        let requested =
+            self.request.topics.clone().filter(|topics| !topics.is_empty() || self.cx.version > 0);
+        let is_by_name = requested.as_ref().is_some_and(|all| all.iter().all(|it| it.topic_id.is_zero()));
+        let mut response = referral::metadata(self.broker, self.cx, requested).await?;
+        response.topics.retain_mut(|topic| {
+            let name = topic.name.clone().unwrap_or_default();
+            if !self.may_describe(&name) {
+                let error_code = ErrorCode::TopicAuthorizationFailed.code();
+                *topic = MetadataResponseTopic { error_code, name: Some(name), ..Default::default() };
+                return is_by_name;
+            }
+            if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+                // Only the mirror's user lacks the permission. The client retries at the partner.
+                topic.error_code = ErrorCode::LeaderNotAvailable.code();
+            }
+            if topic.error_code != ErrorCode::None.code() {
+                self.cx.disconnect();
+            }
+            self.add_operations(topic, &name);
+            true
+        });
+        Some(response)
+    }
+
     fn topics(&self) -> Vec<MetadataResponseTopic> {
         let requested = match &self.request.topics {
             None => return self.all(),
@@ -163,8 +204,9 @@ impl ResponseBuilder<'_> {
             if !may_create {
                 return refused(ErrorCode::TopicAuthorizationFailed);
             }
-            // A restore never overwrites a topic.
-            if topic_view::is_internal(name) || !self.broker.groups.awaits_restore() {
+            // Neither a restore nor a mirror overwrites a topic.
+            let is_open = self.broker.metadata.accepts_writes() && !self.broker.groups.awaits_restore();
+            if topic_view::is_internal(name) || is_open {
                 missing.push(name.clone());
             }
         }
@@ -192,7 +234,7 @@ impl ResponseBuilder<'_> {
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
-        let view = PartitionView::new(self.image, &self.cx.listener().name, partition);
+        let view = PartitionView::new(self.image, self.listener, partition);
         let mut response = MetadataResponsePartition {
             partition_index: index,
             leader_id: partition.leader,

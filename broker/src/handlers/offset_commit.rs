@@ -28,6 +28,9 @@ pub async fn handle(
     if let Err(refusal) = protection::check_commit(&broker.metadata.current(), &request) {
         return Reply::Now(refused(&request, refusal.code));
     }
+    if let Err(error) = broker.check_commits(&cx) {
+        return Reply::Now(refused(&request, error));
+    }
     let (commit, draft) = prepare(&broker, &cx, &request, cx.version >= 10);
     if commit.offsets.is_empty() {
         return Reply::Now(draft.finish(Ok(Vec::new())));

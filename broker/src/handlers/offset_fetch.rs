@@ -80,8 +80,12 @@ fn start_group(
     let is_for_retention =
         security::is_from_broker(cx) && group.group_id.starts_with(&deliveries::group_of(""));
     let may_describe = |resource: Resource<'_>| is_for_retention || cx.allowed(Operation::Describe, resource);
-    if !may_describe(Resource::group(&group.group_id)) {
-        let offsets = Box::pin(std::future::ready(Err(ErrorCode::GroupAuthorizationFailed)));
+    let access = match may_describe(Resource::group(&group.group_id)) {
+        true => broker.check_not_referred(cx, ErrorCode::NotCoordinator),
+        false => Err(ErrorCode::GroupAuthorizationFailed),
+    };
+    if let Err(error) = access {
+        let offsets = Box::pin(std::future::ready(Err(error)));
         return PendingGroup { group, refused, submitted, offsets };
     }
     let mut partitions = group.topics.as_ref().map(|_| Vec::new());

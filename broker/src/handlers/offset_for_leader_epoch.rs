@@ -27,7 +27,7 @@ pub async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
             let found = match is_allowed {
-                true => find(&broker, &image, &topic.topic, requested).await,
+                true => find(&broker, &cx, &image, &topic.topic, requested).await,
                 false => Err(ErrorCode::TopicAuthorizationFailed),
             };
             let refused = |error: ErrorCode| EpochEndOffset {
@@ -48,10 +48,12 @@ pub async fn handle(
 
 async fn find(
     broker: &Broker,
+    cx: &Context,
     image: &Image,
     topic: &str,
     requested: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
+    broker.check_reads(cx)?;
     let known = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     known.partition(requested.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let id = PartitionId { topic_id: known.id, partition: requested.partition };

@@ -5,6 +5,7 @@
 //! log writes a slice of the frame.
 
 mod flushes;
+mod paired;
 mod validation;
 mod verification;
 
@@ -78,7 +79,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
     let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
-    let produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms, received };
+    let is_stopped = broker.check_writes(&cx).is_err();
+    let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -92,7 +94,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let mut response = ProduceResponse::default();
     response.responses.reserve_exact(request.topic_data.len());
     let mut waiting = Waiting::default();
-    for topic in request.topic_data.iter().filter(|topic| !topic.partition_data.is_empty()) {
+    for topic in written_topics(&request) {
         let at = response.responses.len();
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for data in &topic.partition_data {
@@ -114,12 +116,10 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
             }
             partitions.push(reply);
         }
-        response.responses.push(TopicProduceResponse {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partition_responses: partitions,
-            ..Default::default()
-        });
+        response.responses.push(topic_response(topic, partitions));
+    }
+    if image.configs.pair().is_some() {
+        Box::pin(produce.finish_in_pair(&request, &mut response)).await;
     }
     response.throttle_time_ms = charge(&broker, &cx, &image, &request).as_millis() as i32;
     let Waiting { flushes, commits } = waiting;
@@ -139,6 +139,11 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
         wait_for_commits(&broker, &mut response, commits, u64::try_from(timeout_ms).unwrap_or(0)).await;
         Reply::Now(response)
     })
+}
+
+/// The topics that the response has, in its order.
+fn written_topics(request: &ProduceRequest) -> impl Iterator<Item = &TopicProduceData> {
+    request.topic_data.iter().filter(|topic| !topic.partition_data.is_empty())
 }
 
 /// Charges the whole request to the client's quota, and its batches to their topics. Returns the throttle time.
@@ -229,6 +234,18 @@ fn is_transactional(records: &[u8]) -> bool {
     BatchHeader::read(records).is_ok_and(|header| header.is_transactional())
 }
 
+fn topic_response(
+    topic: &TopicProduceData,
+    partition_responses: Vec<PartitionProduceResponse>,
+) -> TopicProduceResponse {
+    TopicProduceResponse {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partition_responses,
+        ..Default::default()
+    }
+}
+
 fn accepted(index: i32, appended: &storage::Appended) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
@@ -260,6 +277,8 @@ struct Produce<'a> {
     broker: &'a Arc<Broker>,
     cx: &'a Context,
     image: &'a Image,
+    /// The cluster is in a pair, and does not accept writes.
+    is_stopped: bool,
     acks: i16,
     timeout_ms: i32,
     /// When schema validation began.
@@ -273,6 +292,10 @@ impl Produce<'_> {
             let mut partitions = topic.partition_data.iter();
             partitions.any(|data| data.records.is_none() && self.partition(topic, data.index).is_ok())
         })
+    }
+
+    fn settings(&self, partition: &Partition) -> Arc<TopicSettings> {
+        partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id)
     }
 
     fn target(&self, topic: &TopicProduceData, index: i32) -> Result<Target, Refusal> {
@@ -295,6 +318,9 @@ impl Produce<'_> {
         }
         let id = PartitionId { topic_id: topic.id, partition: index };
         match (self.broker.replicas.find(id), topic.partition(index)) {
+            (Some(partition), Some(_)) if self.is_stopped && self.settings(&partition).phase.is_some() => {
+                Err(ErrorCode::NotLeaderOrFollower)
+            }
             (Some(partition), Some(_)) => Ok(partition),
             (None, Some(_)) => Err(ErrorCode::NotLeaderOrFollower),
             (_, None) => Err(ErrorCode::UnknownTopicOrPartition),
@@ -313,7 +339,7 @@ impl Produce<'_> {
         if let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, records.len() as u64) {
             return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
         }
-        let settings = partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id);
+        let settings = self.settings(partition);
         let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
         let expected_offset = (data.expected_offset != -1).then_some(Offset(data.expected_offset));
         let forwarder = settings.mirror.as_ref().and_then(|mirror| {
@@ -472,7 +498,7 @@ async fn wait_for_commits(
 impl Broker {
     /// Adds the current leader of each partition that this broker does not lead (version 10 and later).
     fn add_current_leaders(&self, cx: &Context, image: &Image, response: &mut ProduceResponse) {
-        if cx.version < 10 {
+        if cx.version < 10 || !self.metadata.accepts_writes() {
             return;
         }
         let mut reported = BTreeMap::new();

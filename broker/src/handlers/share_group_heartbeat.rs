@@ -46,6 +46,7 @@ fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) ->
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     protection::check_use(&broker.metadata.current(), &request.group_id)?;
+    broker.check_members(cx)?;
     broker.groups.check_restored_for(request.member_epoch)?;
     Ok(check_share_heartbeat(request)?)
 }

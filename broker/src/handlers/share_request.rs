@@ -90,6 +90,8 @@ impl ShareRequest {
         if self.authorized != Some((topic.id, true)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
+        // A share fetch changes the state of its records, too.
+        self.broker.check_writes(&self.cx)?;
         topic.partition(id.partition).map(|_| ()).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
@@ -162,6 +164,9 @@ impl ShareRequest {
     ) -> (i32, i32) {
         if error != ErrorCode::NotLeaderOrFollower {
             return (0, 0);
+        }
+        if !self.broker.metadata.accepts_writes() {
+            return (-1, -1);
         }
         // The leader may have changed while the request waited.
         let image = self.broker.metadata.current();

@@ -45,6 +45,7 @@ fn check(
     let access = broker.groups.check_streams_access(cx, Operation::Read, &request.group_id);
     access.map_err(|code| broker.groups.explain_refusal(STREAMS_VERSION, code))?;
     protection::check_use(&broker.metadata.current(), &request.group_id)?;
+    broker.check_members(cx)?;
     broker.groups.check_restored_for(request.member_epoch)?;
     if check_streams_topics(&request)?
         .iter()

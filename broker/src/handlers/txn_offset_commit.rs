@@ -42,6 +42,9 @@ pub async fn handle(
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(refused(&request, ErrorCode::GroupAuthorizationFailed)));
     }
+    if let Err(error) = broker.check_coordinates(&cx) {
+        return Reply::Now(response(refused(&request, error)));
+    }
     let (commit, mut draft) = prepare(&broker, &cx, &request, version >= TOPIC_ID_VERSION);
     // For the producer, a success means that its transaction is open, even if all topics were deleted.
     if commit.offsets.is_empty() && draft.discarded().next().is_none() {

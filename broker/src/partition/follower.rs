@@ -75,6 +75,16 @@ pub struct Replicated {
 }
 
 impl State {
+    fn truncation_authority(&self) -> Authority {
+        if self.follows_saved_cuts() {
+            Authority::Operator
+        } else if self.settings().is_some_and(|settings| settings.allows_unclean_election) {
+            Authority::UncleanElection
+        } else {
+            Authority::UncommittedTail
+        }
+    }
+
     fn check_follower(&self, leader_epoch: i32) -> Result<(), FollowError> {
         let is_current = self.membership.leader_epoch == leader_epoch || self.context.broken.ignores_epochs;
         let follows = self.membership.role == Role::Follower && is_current;
@@ -226,8 +236,7 @@ impl Partition {
                     let high_watermark = log.high_watermark();
                     tracing::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }
-                let is_allowed = partition.state().settings().is_some_and(|s| s.allows_unclean_election);
-                let authority = if is_allowed { Authority::UncleanElection } else { Authority::UncommittedTail };
+                let authority = partition.state().truncation_authority();
                 log.truncate_to(fs, target, authority)?;
             }
             partition.state().observe(&mut log);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::{DiskGone, Fs, OpenMode};
+use metadata::pair::Phase;
 use protocol::Str;
 use protocol::batch::{BatchError, BatchHeader, TimestampType, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
@@ -76,7 +77,7 @@ pub(super) struct CopyFlow {
     /// The log end offset before the log was emptied to be copied again. Consumers up to that offset must retry.
     copied_again_to: Option<Offset>,
     /// The log was emptied, and followers may still have the old records.
-    is_emptied: bool,
+    pub(super) is_emptied: bool,
 }
 
 /// A producer's batch that is forwarded to the source. The copy does not end until this is dropped.
@@ -117,6 +118,9 @@ impl State {
 
     /// Rejects direct writes to a copy.
     pub(super) fn check_unmirrored(&self) -> Result<(), AppendError> {
+        if self.phase().is_some_and(|phase| !phase.accepts_writes()) {
+            return Err(LeaderError::NotLeader.into());
+        }
         match self.mirror() {
             None => Ok(()),
             // The producer must retry: if the return to the source fails, this partition accepts writes again.
@@ -132,7 +136,10 @@ impl State {
     /// Like `check_unmirrored`, but accepts a marker that ends an open transaction after copying has stopped.
     pub(super) fn check_copy_accepts(&self, log: &Log, batch: &BatchHeader) -> Result<(), AppendError> {
         let Some(mirror) = self.mirror().filter(|_| batch.is_control()) else {
-            return self.check_unmirrored();
+            // Decided transactions end, so that their records can be saved with their result.
+            let ends_transaction =
+                batch.is_control() && matches!(self.phase(), Some(Phase::Waiting | Phase::Deposed));
+            return if ends_transaction { Ok(()) } else { self.check_unmirrored() };
         };
         let producer = log.producers().producers().get(&batch.producer_id.0);
         let is_open = producer.is_some_and(|producer| producer.transaction_first_offset.is_some());
@@ -150,12 +157,14 @@ impl State {
         }
     }
 
-    fn leads_copy(&self, leader_epoch: i32) -> bool {
+    pub(super) fn leads_copy(&self, leader_epoch: i32) -> bool {
         self.membership.leads_in(leader_epoch) && self.mirror().is_some() && !self.tiers.awaits_manifest
     }
 
     fn check_mirrored(&self, leader_epoch: i32) -> Result<(), MirrorError> {
-        if self.leads_copy(leader_epoch) && !self.copy.is_complete { Ok(()) } else { Err(MirrorError::Stale) }
+        // The mirror must not change a log before the records that only this cluster has are saved.
+        let is_running = !self.copy.is_complete && self.phase() != Some(Phase::Rejoining);
+        if self.leads_copy(leader_epoch) && is_running { Ok(()) } else { Err(MirrorError::Stale) }
     }
 }
 
@@ -285,10 +294,11 @@ impl Partition {
         state.copy.is_emptied
     }
 
-    /// Whether an offset beyond the log end is about to be copied again.
+    /// Whether an offset beyond the log end is about to be copied again, or a consumer has read it at the primary.
     pub(super) fn is_copied_again(&self, offset: Offset) -> bool {
         let state = self.state();
-        let is_expected = state.copy.copied_again_to.is_some_and(|end| offset <= end);
+        let is_expected = state.copy.copied_again_to.is_some_and(|end| offset <= end)
+            || state.phase().is_some_and(|phase| !phase.is_primary());
         state.mirror().is_some() && offset > state.offsets.log_end && is_expected
     }
 

@@ -156,6 +156,8 @@ impl Replicas {
     pub async fn apply(self: &Arc<Self>, before: &Image, image: &Image, changes: &Changes) {
         // A new leader must know that a shard is closed before it accepts a batch.
         self.follow_configs(image, changes, ResourceType::STREAM);
+        self.follow_configs(image, changes, ResourceType::TOPIC);
+        self.follow_pair(before, image);
         if before.end_offset == 0 || !Arc::ptr_eq(&before.configs, &image.configs) {
             // Apply cordons before new replicas are placed.
             self.log_dirs.cordon(&cordoned_dirs::entries(image, &self.server, self.node_id));
@@ -217,7 +219,6 @@ impl Replicas {
             self.correct_checkpoints().await;
         }
         self.fetchers.follow(following);
-        self.follow_configs(image, changes, ResourceType::TOPIC);
         self.follow_brokers(image, changes).await;
     }
 
@@ -233,6 +234,15 @@ impl Replicas {
         let registered = &registration.registered;
         let follows = registered.has_leader() && registered.leader != self.node_id;
         follows.then_some(Leader { id: registered.leader, epoch: registered.leader_epoch })
+    }
+
+    /// This precedes the roles: a promoted leader begins its epoch only if it knows that it is no longer a copy.
+    fn follow_pair(&self, before: &Image, image: &Image) {
+        if before.configs.pair() != image.configs.pair() {
+            for partition in self.all() {
+                partition.settings(image, &self.server, self.node_id);
+            }
+        }
     }
 
     /// Applies settings that affect commits immediately instead of on the next request.

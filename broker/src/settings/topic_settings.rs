@@ -12,6 +12,7 @@ use metadata::config_layers::{ConfigLayers, TopicConfigs};
 use metadata::configs::Values;
 use metadata::documents::DocumentKind;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
+use metadata::pair::{self, Phase};
 use protocol::batch::{AppendRules, Compression, TimestampType};
 use protocol::config::{Configs, Value};
 use protocol::{InternalTopic, Str, bounds};
@@ -20,6 +21,9 @@ use storage::{CleaningLags, LogConfig, Retention};
 use crate::settings::throttled_partitions::ThrottledPartitions;
 use crate::settings::tiering::{self, LogBackup, Tiering};
 use crate::settings::validation::Validation;
+
+/// A lag that no record reaches, and that cannot overflow.
+const ENDLESS_LAG_MS: i64 = 1 << 50;
 
 /// When a copy of another cluster's topic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +108,8 @@ pub struct TopicSettings {
     pub mirror: Option<Str>,
     /// `weir.mirror.end`
     pub copy_end: CopyEnd,
+    /// The phase of the pair. None without a pair, and if the cluster writes the topic regardless of its phase.
+    pub phase: Option<Phase>,
     /// `file.delete.delay.ms`
     pub file_delete_delay: Duration,
     /// None if the topic does not validate schemas.
@@ -220,7 +226,8 @@ impl<'a> Lookup<'a> {
             cleaning_lags: CleaningLags {
                 min_ms: self
                     .long("min.compaction.lag.ms")
-                    .max(backup.map_or(0, LogBackup::compaction_lag_ms)),
+                    .max(backup.map_or(0, LogBackup::compaction_lag_ms))
+                    .max(if self.may_have_unsaved_records() { ENDLESS_LAG_MS } else { 0 }),
                 max_ms: self.long("max.compaction.lag.ms"),
             },
             delete_retention_ms: self.long("delete.retention.ms"),
@@ -237,6 +244,7 @@ impl<'a> Lookup<'a> {
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),
             balancer_throttled: self.moved_here(topic),
             mirror: self.mirror(),
+            phase: self.phase(topic),
             copy_end: CopyEnd::parse(&self.text(TOPIC_END)),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
             validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
@@ -249,6 +257,19 @@ impl<'a> Lookup<'a> {
     fn mirror(&self) -> Option<Str> {
         let name = self.topic.own()?.get(TOPIC_MIRROR).filter(|name| !name.is_empty())?;
         self.internal.is_none().then(|| name.clone())
+    }
+
+    fn phase(&self, topic: &str) -> Option<Phase> {
+        let pair = self.image.configs.pair().filter(|_| self.internal.is_none())?;
+        let takes_cut_records = pair.phase == Phase::Promoting && topic == pair::saved_topic(pair.promotion);
+        let is_own = takes_cut_records || topic == self.server.string("weir.audit.topic");
+        (!is_own || self.mirror().is_some()).then_some(pair.phase)
+    }
+
+    /// Whether the other cluster of a pair may be the primary without having all records of this one.
+    fn may_have_unsaved_records(&self) -> bool {
+        let phase = self.image.configs.pair().map(|pair| pair.phase);
+        self.internal.is_none() && matches!(phase, Some(Phase::Waiting | Phase::Deposed | Phase::Rejoining))
     }
 
     fn moved_here(&self, topic: &str) -> Vec<i32> {
@@ -273,6 +294,9 @@ impl<'a> Lookup<'a> {
     }
 
     fn retention(&self) -> Retention {
+        if self.may_have_unsaved_records() {
+            return tiering::limits(-1, -1);
+        }
         tiering::limits(self.long("retention.ms"), self.long("retention.bytes"))
     }
 
@@ -328,6 +352,7 @@ impl<'a> Lookup<'a> {
             flush_messages: self.long("flush.messages"),
             flush_ms: self.long("flush.ms"),
             producer_expiration: self.producer_expiration(),
+            failover_epoch: self.image.configs.pair().map_or(0, |pair| pair.failover_epoch),
         }
     }
 }

@@ -8,9 +8,6 @@
 //! Each batch contains its leader epoch. The leader reports the end offset of an epoch in its log; in the fetched
 //! records that epoch may end earlier.
 
-use protocol::ErrorCode;
-use protocol::messages::OffsetForLeaderEpochRequest;
-use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use wire::client::{CallError, Cluster, ClusterError, NamedPartition};
 
 /// The end offsets of older epochs are dropped.
@@ -119,39 +116,14 @@ impl Epochs {
 
 async fn end_of(
     source: &Cluster,
-    (topic, partition): &NamedPartition,
+    partition: &NamedPartition,
     leader_epoch: i32,
     fresh: bool,
 ) -> Result<EpochEnd, ClusterError> {
-    let leader = source.leader(topic, *partition, fresh).await?;
-    let wanted = OffsetForLeaderPartition {
-        partition: *partition,
-        current_leader_epoch: leader.leader_epoch,
-        leader_epoch,
-        ..Default::default()
-    };
-    let request = OffsetForLeaderEpochRequest {
-        replica_id: -1,
-        topics: vec![OffsetForLeaderTopic {
-            topic: topic.clone(),
-            partitions: vec![wanted],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let response = match leader.node.call(&request).await {
+    match source.end_of_epoch(partition, leader_epoch, fresh).await {
         // The broker is too old to support the request. Assume no divergence.
-        Err(CallError::NoVersion { .. }) => return Ok(EpochEnd::End(leader_epoch, i64::MAX)),
-        response => response?,
-    };
-    let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let found = found.ok_or_else(|| ClusterError::Incomplete(leader.node.name().to_owned()))?;
-    match ErrorCode::from_code(found.error_code) {
-        ErrorCode::None if found.leader_epoch < 0 || found.end_offset < 0 => Ok(EpochEnd::Unknown),
-        ErrorCode::None => Ok(EpochEnd::End(found.leader_epoch, found.end_offset)),
-        code => {
-            Err(ClusterError::Refused { what: format!("{topic}-{partition}"), code, message: String::new() })
-        }
+        Err(ClusterError::Call(CallError::NoVersion { .. })) => Ok(EpochEnd::End(leader_epoch, i64::MAX)),
+        found => Ok(found?.map_or(EpochEnd::Unknown, |(epoch, end)| EpochEnd::End(epoch, end))),
     }
 }
 

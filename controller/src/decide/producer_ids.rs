@@ -2,6 +2,7 @@
 
 use metadata::Record;
 use metadata::mirrors::MIRRORING_FROM_BITS;
+use metadata::pair::Pair;
 use protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};
 use protocol::{ErrorCode, bounds};
 
@@ -13,11 +14,33 @@ const DATED_IDS_MIN: i64 = 1 << 52;
 const DATED_IDS_FROM_MS: i64 = 1_577_836_800_000;
 /// No cluster uses this many ids in a millisecond, on average.
 const IDS_PER_MS: i64 = 4096;
+/// Pairs take their ids from here on, which a dated id reaches in 2050.
+const PAIRED_IDS_MIN: i64 = (1 << 53) - (1 << 49);
+/// The distance between the first ids of two clusters.
+const PAIRED_RANGE_BITS: u32 = 28;
 
 /// The record that moves this cluster's producer ids out of the range that its sources use.
 pub(super) fn leave_sources_range(context: &Context<'_>) -> Option<Record> {
     let own = crc32c::crc32c(context.settings.cluster_id.to_string().as_bytes()) >> 2;
-    let next_producer_id = (i64::from(own) + 1) << MIRRORING_FROM_BITS;
+    advance_to(context, (i64::from(own) + 1) << MIRRORING_FROM_BITS)
+}
+
+/// The record that moves the producer ids above those from before the pair. The range differs from that of an earlier
+/// partner, whose records may still be here.
+pub(super) fn for_pair(context: &Context<'_>, pair: &Pair) -> Option<Record> {
+    let range = i64::from(crc32c::crc32c(pair.cluster.as_bytes()) >> 12);
+    advance_to(context, PAIRED_IDS_MIN + (range << PAIRED_RANGE_BITS))
+}
+
+/// The first block from `next` on that belongs to this cluster of a pair. The two clusters own alternate blocks, so
+/// their ids differ even while both accept writes.
+fn own_block(next: i64, is_founder: bool) -> i64 {
+    let block = i64::from(bounds::PRODUCER_IDS_PER_BLOCK);
+    let start = if is_founder { 0 } else { block };
+    next.saturating_add((start - next).rem_euclid(2 * block))
+}
+
+fn advance_to(context: &Context<'_>, next_producer_id: i64) -> Option<Record> {
     (context.image.next_producer_id < next_producer_id).then(|| {
         let unassigned = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
         Record::from(ProducerIdsRecord { next_producer_id, ..unassigned })
@@ -54,6 +77,7 @@ pub fn allocate_producer_ids(
 ) -> Result<Decision<AllocateProducerIdsResponse>, Refusal> {
     context.check_broker_epoch(request.broker_id, request.broker_epoch)?;
     let first = next_id(context, now_ms);
+    let first = context.image.configs.pair().map_or(first, |pair| own_block(first, pair.is_founder));
     let next = first.checked_add(i64::from(bounds::PRODUCER_IDS_PER_BLOCK)).ok_or_else(|| {
         let message =
             "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit";
@@ -71,4 +95,20 @@ pub fn allocate_producer_ids(
         ..Default::default()
     };
     Ok(Decision { records: vec![Record::from(record)], response })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_blocks_of_two_paired_clusters_never_overlap() {
+        let block = i64::from(bounds::PRODUCER_IDS_PER_BLOCK);
+        let positions = || (PAIRED_IDS_MIN..PAIRED_IDS_MIN + 5 * block).step_by(97);
+        for next in positions() {
+            let first = own_block(next, true);
+            assert!(first >= next && own_block(next, false) >= next);
+            assert!(positions().all(|other| (own_block(other, false) - first).abs() >= block));
+        }
+    }
 }

@@ -12,6 +12,7 @@ mod node;
 mod offsets;
 mod records;
 mod relay;
+pub mod saved;
 mod security;
 mod share_starts;
 mod timeout_growth;

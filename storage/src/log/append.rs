@@ -125,9 +125,15 @@ impl Log {
         // would react to that error with a new epoch, and resend records that are already in the log.
         self.check_failed()?;
         let marker = match origin {
-            Origin::Producer => match self.find_duplicate(&batch.header)? {
-                Some(duplicate) => return Ok(duplicate),
-                None => None,
+            Origin::Producer => match self.find_duplicate(&batch.header) {
+                Ok(Some(duplicate)) => return Ok(duplicate),
+                Ok(None) => None,
+                Err(ProducerError::OutOfOrderSequence { producer_id, .. })
+                    if self.accepts_gap(producer_id, config) && self.producers.follows_gap(&batch.header) =>
+                {
+                    None
+                }
+                Err(error) => return Err(error.into()),
             },
             Origin::Transaction { guard } => match self.find_duplicate(&batch.header) {
                 Ok(Some(duplicate)) => return Ok(duplicate),
@@ -178,6 +184,15 @@ impl Log {
             self.verifications.finish(&header, matches!(origin, Origin::Marker { transaction_version: 2.. }));
         }
         Ok(Appended { log_append_time_ms, ..self.appended(header.base_offset, rolled, now_ms, config) })
+    }
+
+    /// Whether the producer has not written since the last fail-over, which may have lost its newest batches.
+    pub fn accepts_gap(&self, producer_id: i64, config: &LogConfig) -> bool {
+        let last = self.producers.producers().get(&producer_id).and_then(|producer| producer.batches.back());
+        config.failover_epoch > 0
+            && last.is_some_and(|last| {
+                self.leader_epochs.epoch_of(last.last_offset) < Some(config.failover_epoch)
+            })
     }
 
     /// Checks the epoch and sequence of a producer's batch. For a retry, returns the result of the first append.

@@ -23,6 +23,13 @@ impl Refusal {
         Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {group} not found."))
     }
 
+    pub(crate) fn moved_member(group: &str) -> Refusal {
+        Refusal::new(
+            ErrorCode::UnknownMemberId,
+            format!("The member has not joined group {group} in this cluster."),
+        )
+    }
+
     /// The group exists, but the request is for groups of type `kind`.
     pub(crate) fn other_type(group: &str, kind: &str) -> Refusal {
         Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {group} is not a {kind} group."))

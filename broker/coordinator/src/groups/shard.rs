@@ -34,8 +34,9 @@ use crate::groups::group::Group;
 use crate::groups::offsets::Offsets;
 use crate::groups::operation::{GroupOperation, Presence};
 use crate::groups::records::{self, Change};
+use crate::groups::refusal::Refusal;
 use crate::groups::request::Join;
-use crate::groups::turn::{Deadline, Effects, ShareStateChange, Turn};
+use crate::groups::turn::{Deadline, Effects, ShareStateChange, Turn, have_members_moved};
 use crate::machine::{Entry, Machine, Moment, Ticket};
 use crate::timers::Timers;
 
@@ -91,6 +92,16 @@ impl GroupShard {
 
     pub fn offsets(&self) -> &Offsets {
         &self.offsets
+    }
+
+    /// Makes a member from the other cluster of a pair join again. Only the offsets of its group are here, and clients
+    /// treat GROUP_ID_NOT_FOUND as fatal.
+    fn check_not_moved(&self, id: &str, member_epoch: i32) -> Result<(), Refusal> {
+        let is_empty = || self.groups.get(id).is_none_or(Group::is_empty);
+        if member_epoch > 0 && self.image.configs.pair().is_some() && is_empty() {
+            return Err(Refusal::moved_member(id));
+        }
+        Ok(())
     }
 
     /// Runs `decide` on a classic group. Returns None if there is no such group.
@@ -373,6 +384,10 @@ impl Machine for GroupShard {
     }
 
     fn expire(&mut self, now: Moment, effects: &mut Effects) {
+        if have_members_moved(&self.image) {
+            // They would block the offsets of the mirror, and keep outdated assignments until a switchover back.
+            self.timers.limit(now.timer_ms, Deadline::ends_sessions);
+        }
         // The entries must fit one batch. The next call handles the remaining deadlines.
         while effects.size_bytes() < self.config.batch_bytes_max / 2
             && let Some(deadline) = self.timers.take_due(now.timer_ms)

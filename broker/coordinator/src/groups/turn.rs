@@ -56,6 +56,22 @@ pub enum Deadline {
     Expiry,
 }
 
+impl Deadline {
+    /// Whether it removes members, or ends a wait during which they cannot be removed.
+    pub(crate) fn ends_sessions(&self) -> bool {
+        use Deadline::{Join, Member, ShareMember, Streams, Sync};
+        matches!(
+            self,
+            Member(..) | Join(_) | Sync(_) | ShareMember(..) | Streams(_, StreamsDeadline::Session(_))
+        )
+    }
+}
+
+/// Whether the members of all groups belong to the other cluster of a pair.
+pub(crate) fn have_members_moved(image: &Image) -> bool {
+    image.configs.pair().is_some_and(|pair| !pair.phase.is_primary())
+}
+
 /// The time-outs of a streams group. The field is a member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StreamsDeadline {

@@ -88,6 +88,8 @@ pub enum TransactionOperation {
         partitions: Vec<TopicPartition>,
         ticket: Ticket<()>,
     },
+    /// Replaces all ids with those that the other cluster of a pair has described.
+    Replace(Vec<describe_transactions_response::TransactionState>, Ticket<Result<(), ErrorCode>>),
     Describe(Str, Ticket<describe_transactions_response::TransactionState>),
     /// An empty filter or a negative duration matches all transactional ids.
     List {

@@ -4,6 +4,7 @@
 
 mod admin;
 mod expiry;
+mod pair;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use metadata::Image;
 use metadata::features::TRANSACTION_VERSION;
+use metadata::pair::Phase;
 use protocol::{DecodeError, ErrorCode, InternalTopic, Str};
 
 use super::config::TransactionConfig;
@@ -34,6 +36,8 @@ pub struct TransactionShard {
     feature_level: i16,
     /// A new producer does not inherit an id below this one. The source of a mirror may have used it.
     producer_id_min: i64,
+    /// None unless the cluster is in a pair.
+    phase: Option<Phase>,
     transactions: BTreeMap<Str, Transaction>,
     /// The deadlines of the open transactions.
     timeouts: Timers<Str>,
@@ -56,6 +60,7 @@ impl TransactionShard {
             config,
             feature_level: 0,
             producer_id_min: 0,
+            phase: None,
             transactions: BTreeMap::new(),
             timeouts: Timers::default(),
             parked: Parked::default(),
@@ -73,6 +78,7 @@ impl TransactionShard {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
+        self.check_writable()?;
         self.transactions.get(id).ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 
@@ -106,7 +112,9 @@ impl TransactionShard {
     }
 
     fn run(&mut self, operation: TransactionOperation, turn: &mut Turn<'_>) {
-        use TransactionOperation::{Add, Describe, End, Init, List, MarkersFenced, MarkersWritten, Verify};
+        use TransactionOperation::{
+            Add, Describe, End, Init, List, MarkersFenced, MarkersWritten, Replace, Verify,
+        };
         match operation {
             Init { transactional_id, timeout_ms, expected, spare_id, ticket } => {
                 let response = self.init(&transactional_id, timeout_ms, expected, spare_id, turn);
@@ -132,6 +140,10 @@ impl TransactionShard {
                 self.markers_fenced(&transactional_id, producer, partitions, turn);
                 turn.effects.respond(ticket, ());
             }
+            Replace(described, ticket) => {
+                let response = self.replace(described, turn);
+                turn.effects.respond(ticket, response);
+            }
             Describe(id, ticket) => turn.effects.respond(ticket, self.describe(id)),
             List { states, producer_ids, duration_ms, ticket } => {
                 turn.effects.respond(ticket, self.list(&states, &producer_ids, duration_ms, turn.now));
@@ -153,6 +165,7 @@ impl TransactionShard {
         if !(1..=self.config.timeout_ms_max).contains(&timeout_ms) {
             return Err(ErrorCode::InvalidTransactionTimeout.into());
         }
+        self.check_writable()?;
         let now_ms = turn.now.wall_ms;
         let next = match self.transactions.get(id) {
             // `expected` is ignored, so that a producer can continue after its id has expired.
@@ -187,6 +200,7 @@ impl TransactionShard {
     ) -> Result<(), ErrorCode> {
         let current = self.find(id)?;
         current.check_ready(producer)?;
+        self.check_may_begin(id, current)?;
         if let Some(next) = current.add(partitions, version >= 2, turn.now.wall_ms) {
             self.check_size(id, &next)?;
             self.store(id, next, turn);
@@ -310,6 +324,7 @@ impl Machine for TransactionShard {
     const TOPIC: InternalTopic = InternalTopic::TransactionState;
 
     fn set_image(&mut self, image: Arc<Image>) {
+        self.phase = image.configs.pair().map(|pair| pair.phase);
         self.feature_level = image.features.level(TRANSACTION_VERSION);
         self.producer_id_min = if image.next_producer_id >= MIRRORING_ID_MIN { MIRRORING_ID_MIN } else { 0 };
     }
@@ -329,6 +344,7 @@ impl Machine for TransactionShard {
             // The transaction is still prepared, so the response is CONCURRENT_TRANSACTIONS.
             self.run(operation, turn);
         }
+        self.shorten_timeouts(now);
         self.abort_timed_out(turn);
         self.expire_ids(turn);
     }

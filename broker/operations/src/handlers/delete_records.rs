@@ -40,7 +40,7 @@ pub async fn handle(
     let mut response = DeleteRecordsResponse::default();
     let mut waiting = Vec::new();
     for (at, (name, requested)) in by_partition(&request).into_iter().enumerate() {
-        let checked = check(&cx, &image, name, request.force);
+        let checked = check(&cx, &image, name, request.force).and_then(|()| broker.check_writes(&cx));
         let mut partitions = Vec::with_capacity(requested.len());
         let (broker, image) = (&broker, &image);
         let deletions = stream::iter(requested).map(|(index, offset)| async move {

@@ -62,6 +62,9 @@ pub(super) fn forward_checked<R: Request>(
     api: Forwarded<R>,
     take_local: fn(&Broker, &Context, &mut R) -> Option<LocalPart<R>>,
 ) -> Reply<Body> {
+    if let Err(error) = broker.check_not_referred(&cx, ErrorCode::NotController) {
+        return refused::<R>(&cx, body, api.refuse, error);
+    }
     let mut body = body.into_rest();
     let mut request = match R::decode(&mut Decoder::for_request(body.clone()), cx.version) {
         Ok(request) => request,

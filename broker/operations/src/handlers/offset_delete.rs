@@ -21,6 +21,9 @@ pub async fn handle(
     if !cx.allowed(Operation::Delete, Resource::group(&request.group_id)) {
         return Reply::Now(failed(ErrorCode::GroupAuthorizationFailed));
     }
+    if let Err(error) = broker.check_coordinates(&cx) {
+        return Reply::Now(failed(error));
+    }
     let image = broker.metadata.current();
     if let Err(refusal) = protection::check_deletion(&image, &request.group_id) {
         return Reply::Now(failed(refusal.code));

@@ -11,6 +11,7 @@ use protocol::{ErrorCode, Records, Str};
 
 use super::{Fetch, PartitionResult};
 use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use crate::handlers::standby::hides_epochs;
 use crate::partition::read_set::ReadSet;
 use crate::partition::waiters::Isolation;
 use crate::partition::{Fetched, Offsets, Partition, ReadRequest};
@@ -121,7 +122,8 @@ impl Fetch {
             records: Some(Records::default()),
             ..Default::default()
         };
-        let reports_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+        let reports_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
+            && !hides_epochs(&self.image);
         let name =
             requested.topic.name().filter(|_| reports_leader && self.cx.version >= CURRENT_LEADER_FROM);
         let topic = name.and_then(|name| self.image.topics.by_name(name));

@@ -66,7 +66,7 @@ pub(super) async fn await_copied(
 }
 
 /// Waits while a broker does not respond or a coordinator is loading.
-async fn all_groups(client: &Client) -> Result<Vec<Listed>, AdminError> {
+pub(super) async fn all_groups(client: &Client) -> Result<Vec<Listed>, AdminError> {
     retried(client, || groups::listed(client, &[], &[]), Result::is_err).await
 }
 

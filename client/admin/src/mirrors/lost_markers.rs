@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use protocol::batch::{Batch, ControlRecord, ControlRecordType, batches};
-use protocol::bounds;
+use protocol::batch::{Batch, batches};
 use protocol::messages::describe_producers_response::ProducerState;
+pub use wire::client::saved::is_commit;
 use wire::client::{FetchOptions, NamedPartition};
 
 use super::Ends;
@@ -27,7 +27,7 @@ use crate::transactions::open::write_marker;
 /// Applications are down during the search.
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);
 /// The search starts with this many offsets at the end of each log, and then widens.
-const FIRST_OFFSETS: i64 = 1_000;
+pub(super) const FIRST_OFFSETS: i64 = 1_000;
 
 /// A producer id and the epoch of the transaction's records.
 type Transaction = (i64, i32);
@@ -65,7 +65,7 @@ pub async fn complete(
     Ok(notes.map(|(what, places)| format!("{what}: {}", some_of(places))).collect())
 }
 
-fn place((topic, index): &NamedPartition, state: &ProducerState) -> String {
+pub(super) fn place((topic, index): &NamedPartition, state: &ProducerState) -> String {
     format!(
         "producer {} from offset {} of {topic}-{index}",
         state.producer_id, state.current_txn_start_offset
@@ -109,7 +109,7 @@ async fn search(
     Ok(())
 }
 
-async fn read(
+pub(super) async fn read(
     client: &Client,
     (topic, index): &NamedPartition,
     mut offsets: Range<i64>,
@@ -150,17 +150,6 @@ impl Scan {
         } else if self.open_epochs.remove(&id) == Some(epoch - 1) && wanted.contains(&(id, epoch - 1)) {
             self.outcomes.extend(is_commit(batch).map(|is_commit| ((id, epoch - 1), is_commit)));
         }
-    }
-}
-
-/// Whether a batch is a commit or an abort marker. None if it is neither.
-pub fn is_commit(batch: &Batch) -> Option<bool> {
-    let marker = Some(batch).filter(|batch| batch.header.is_control())?;
-    let record = marker.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).ok()?.next()?.ok()?;
-    match ControlRecord::read(&record).ok()??.kind() {
-        ControlRecordType::Commit => Some(true),
-        ControlRecordType::Abort => Some(false),
-        _ => None,
     }
 }
 

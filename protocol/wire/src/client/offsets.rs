@@ -1,10 +1,11 @@
-//! Looks up offsets of many partitions by timestamp, with one request to each leader.
+//! Looks up offsets of many partitions by timestamp, with one request to each leader, and the ends of epochs.
 
 use std::collections::BTreeMap;
 
 use protocol::Str;
-use protocol::messages::ListOffsetsRequest;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 use super::cluster::{Cluster, ClusterError, Leader};
 use super::connection::CallError;
@@ -71,6 +72,36 @@ impl Cluster {
             }
             open = failed.into_iter().map(|(key, _)| key).collect();
         }
+    }
+
+    /// The leader's largest epoch up to `leader_epoch`, and its end offset. None if its log does not know that epoch.
+    pub async fn end_of_epoch(
+        &self,
+        (topic, partition): &NamedPartition,
+        leader_epoch: i32,
+        fresh: bool,
+    ) -> Result<Option<(i32, i64)>, ClusterError> {
+        let leader = self.leader(topic, *partition, fresh).await?;
+        let wanted = OffsetForLeaderPartition {
+            partition: *partition,
+            current_leader_epoch: leader.leader_epoch,
+            leader_epoch,
+            ..Default::default()
+        };
+        let request = OffsetForLeaderEpochRequest {
+            replica_id: -1,
+            topics: vec![OffsetForLeaderTopic {
+                topic: topic.clone(),
+                partitions: vec![wanted],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let response = leader.node.call(&request).await?;
+        let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or_else(|| leader.incomplete())?;
+        ClusterError::check(|| format!("{topic}-{partition}"), found.error_code, None)?;
+        Ok(Some((found.leader_epoch, found.end_offset)).filter(|(epoch, end)| *epoch >= 0 && *end >= 0))
     }
 
     /// Groups partitions by leader. For partitions without a known leader, inserts the error into `responses`.

@@ -64,6 +64,7 @@ impl GroupShard {
     /// Members commit in their generation; others only while the group has no members. A transactional producer may
     /// omit the member, because old versions of its request have no fields for it.
     fn check_committer(&self, commit: &Commit, is_transactional: bool) -> Result<(), ErrorCode> {
+        self.check_not_moved(&commit.group, commit.generation).map_err(|refusal| refusal.code)?;
         let Some(group) = self.groups.get(&commit.group) else {
             // A consumer with manually assigned partitions creates the group with its first commit.
             return match commit.version {

@@ -22,6 +22,7 @@ impl GroupShard {
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let request = &beat.request;
         let id = request.group_id.detached();
+        self.check_not_moved(&id, request.member_epoch)?;
         let is_empty_classic = |group: &&Group| matches!(group, Group::Classic(_)) && group.is_empty();
         let former = self.groups.get(&id).filter(is_empty_classic).cloned();
         let written = effects.entries.len();
@@ -110,6 +111,10 @@ impl GroupShard {
             Some(group @ Group::Classic(_)) if is_joining => {
                 let (config, image) = (&self.config, &self.image);
                 group.tombstones(&mut Turn { now, config, image, timers: &mut self.timers, effects });
+            }
+            // The classic members of a mixed group have moved from the other cluster first.
+            Some(Group::Classic(_)) if self.image.configs.pair().is_some() => {
+                return Err(Refusal::moved_member(id));
             }
             Some(_) => return Err(Refusal::other_type(id, "consumer")),
             None if !is_joining => return Err(Refusal::not_found(id)),

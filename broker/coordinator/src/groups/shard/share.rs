@@ -16,6 +16,9 @@ impl GroupShard {
         match operation {
             ShareOperation::Heartbeat(beat, ticket) => {
                 let id = &beat.request.group_id;
+                if let Err(refusal) = self.check_not_moved(id, beat.request.member_epoch) {
+                    return effects.respond(ticket, Err(refusal));
+                }
                 let is_new_group = beat.request.member_epoch == 0 && !self.groups.contains_key(id);
                 if is_new_group {
                     self.ensure_share_group(id);

@@ -47,6 +47,7 @@ impl GroupShard {
         // A new group accepts every join that passes this check, so a rejected member changes nothing.
         beat.check_size(self.config.batch_bytes_max)?;
         let id = &beat.request.group_id;
+        self.check_not_moved(id, beat.request.member_epoch)?;
         let is_empty_classic = |group: &Group| matches!(group, Group::Classic(_)) && group.is_empty();
         if beat.is_joining() && self.groups.get(id).is_none_or(is_empty_classic) {
             self.forget_group(now, id, effects);

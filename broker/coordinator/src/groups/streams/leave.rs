@@ -11,7 +11,7 @@ use crate::groups::consumer::EPOCH_AWAY;
 use crate::groups::records::modern;
 use crate::groups::refusal::Refusal;
 use crate::groups::seen_topics::SeenTopics;
-use crate::groups::turn::{Deadline, StreamsDeadline, Turn};
+use crate::groups::turn::{Deadline, StreamsDeadline, Turn, have_members_moved};
 
 impl StreamsGroup {
     pub(super) fn deadline(&self, deadline: StreamsDeadline) -> Deadline {
@@ -32,7 +32,7 @@ impl StreamsGroup {
         match &deadline {
             StreamsDeadline::Session(id) => {
                 match self.members.get(id).and_then(|member| member.session_end_ms) {
-                    Some(end_ms) if end_ms > turn.now.timer_ms => {
+                    Some(end_ms) if end_ms > turn.now.timer_ms && !have_members_moved(turn.image) => {
                         turn.timers.set(self.deadline(deadline), end_ms)
                     }
                     _ => self.fence(turn, id),

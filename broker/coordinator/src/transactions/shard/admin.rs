@@ -23,6 +23,7 @@ impl TransactionShard {
             ..Default::default()
         });
         Described {
+            stored_state: self.stored_state(&id, transaction).unwrap_or_default(),
             transactional_id: id,
             transaction_state: Str::from_static(transaction.state.name()),
             transaction_timeout_ms: transaction.timeout_ms,

@@ -1,6 +1,7 @@
 //! The test fixture for a shard. After each call it checks that a replay of the log gives the live state.
 
 mod deadlines;
+mod pair;
 mod parked;
 mod requests;
 mod rollover;

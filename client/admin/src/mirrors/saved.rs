@@ -1,0 +1,209 @@
+//! Lists and replays the records that a pair has saved in a rejoin or a fail-over.
+//!
+//! **Invariant:** a replay writes a record once. The same transaction adds a receipt to the topic of the saved record.
+
+mod record_set;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ::client::consumer::data_batches;
+use ::client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
+use metadata::pair::is_saved_topic;
+use protocol::batch::{Batch, BatchError, Compression, Record};
+use protocol::{Str, bounds};
+use wire::client::saved::SAVED_HEADER;
+pub use wire::client::saved::{Origin, Status};
+use wire::client::{EARLIEST, FetchOptions, NamedPartition};
+
+use crate::client::Client;
+use crate::{AdminError, ErrorKind};
+use record_set::RecordSet;
+
+/// The header of a receipt has the origin of the first record, and its value is the offset after the last one.
+const RECEIPT_HEADER: &str = "weir.replayed";
+const TRANSACTIONAL_ID: &str = "weir-replay";
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Small, because a topic may have a low `max.message.bytes`.
+const BATCH_BYTES: usize = 16 << 10;
+
+pub struct SavedRecord {
+    pub origin: Origin,
+    /// With its original headers.
+    pub record: Record,
+    pub is_replayed: bool,
+}
+
+/// The saved records of one partition that have the same status.
+#[derive(Clone, Copy, Debug)]
+pub struct Count {
+    pub records: u64,
+    pub replayed: u64,
+    pub first_offset: i64,
+    pub last_offset: i64,
+}
+
+pub type Counts = BTreeMap<(NamedPartition, Status), Count>;
+
+/// A position in the topics of saved records.
+#[derive(Clone)]
+struct Scan {
+    /// The remaining topics, newest first.
+    topics: Vec<Str>,
+    offset: Option<i64>,
+    batches: std::vec::IntoIter<Batch>,
+}
+
+impl Scan {
+    /// The records of the next batch, and its topic.
+    async fn next(&mut self, client: &Client) -> Result<Option<(Str, Vec<Record>)>, AdminError> {
+        while let Some(topic) = self.topics.last().cloned() {
+            let damaged = |error: BatchError| {
+                AdminError::new(ErrorKind::Corrupt, format!("cannot read topic {topic}: {error}"))
+            };
+            if let Some(batch) = self.batches.next() {
+                batch.check_crc().map_err(damaged)?;
+                let records = batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).and_then(Iterator::collect);
+                return Ok(Some((topic.clone(), records.map_err(damaged)?)));
+            }
+            let offset = match self.offset {
+                Some(offset) => offset,
+                None => client.cluster.offset_for(&topic, 0, EARLIEST).await?,
+            };
+            let options =
+                FetchOptions { read_committed: true, max_wait: Duration::ZERO, ..FetchOptions::default() };
+            let fetched = client.cluster.fetch_existing(&topic, 0, offset, options).await?;
+            let (batches, end) = data_batches(&fetched, true).map_err(damaged)?;
+            self.batches = batches.into_iter();
+            self.offset = end;
+            self.topics.pop_if(|_| end.is_none());
+        }
+        Ok(None)
+    }
+}
+
+/// Reads each saved record once, in the order in which they were saved.
+pub struct Reader<'a> {
+    client: &'a Client,
+    scan: Scan,
+    replayed: RecordSet,
+    /// A fail-over can save a record as open, and a rejoin as committed.
+    seen: BTreeMap<Status, RecordSet>,
+}
+
+impl<'a> Reader<'a> {
+    pub async fn new(client: &'a Client) -> Result<Reader<'a>, AdminError> {
+        let mut topics: Vec<Str> = client.topic_names().await?.into_values().collect();
+        topics.retain(|topic| is_saved_topic(topic));
+        topics.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
+        let scan = Scan { topics, offset: None, batches: Vec::new().into_iter() };
+        let mut receipts = scan.clone();
+        let mut replayed = RecordSet::default();
+        while let Some((_, records)) = receipts.next(client).await? {
+            records.iter().filter_map(receipt_in).for_each(|(first, end)| replayed.add(&first, end));
+        }
+        Ok(Reader { client, scan, replayed, seen: BTreeMap::new() })
+    }
+
+    /// Some records, and the topic in which they are saved. None at the end.
+    pub async fn next(&mut self) -> Result<Option<(Str, Vec<SavedRecord>)>, AdminError> {
+        let Some((topic, records)) = self.scan.next(self.client).await? else { return Ok(None) };
+        Ok(Some((topic, records.into_iter().filter_map(|record| self.take(record)).collect())))
+    }
+
+    fn take(&mut self, mut record: Record) -> Option<SavedRecord> {
+        let origin = Origin::of(&record, SAVED_HEADER)?;
+        let seen = self.seen.entry(origin.status).or_default();
+        if seen.contains(&origin) {
+            return None;
+        }
+        seen.add(&origin, origin.offset + 1);
+        record.headers.pop();
+        Some(SavedRecord { is_replayed: self.replayed.contains(&origin), origin, record })
+    }
+}
+
+fn receipt_in(record: &Record) -> Option<(Origin, i64)> {
+    let first = Origin::of(record, RECEIPT_HEADER)?;
+    Some((first, std::str::from_utf8(record.value.as_deref()?).ok()?.parse().ok()?))
+}
+
+pub async fn count(client: &Client) -> Result<Counts, AdminError> {
+    let mut reader = Reader::new(client).await?;
+    let mut counts = Counts::new();
+    while let Some((_, records)) = reader.next().await? {
+        for SavedRecord { origin: Origin { topic, partition, offset, status, .. }, is_replayed, .. } in
+            records
+        {
+            let empty = Count { records: 0, replayed: 0, first_offset: offset, last_offset: offset };
+            let count = counts.entry(((topic, partition), status)).or_insert(empty);
+            count.records += 1;
+            count.replayed += u64::from(is_replayed);
+            count.first_offset = count.first_offset.min(offset);
+            count.last_offset = count.last_offset.max(offset);
+        }
+    }
+    Ok(counts)
+}
+
+/// Appends the selected records to their partitions, unless that was done before. Returns their number.
+pub async fn replay(client: &Client, is_selected: impl Fn(&Origin) -> bool) -> Result<u64, AdminError> {
+    let transaction = TransactionOptions {
+        transactional_id: Str::from_static(TRANSACTIONAL_ID),
+        timeout: TRANSACTION_TIMEOUT,
+    };
+    let options = ProducerOptions {
+        transaction: Some(transaction),
+        compression: Compression::Lz4,
+        batch_bytes: BATCH_BYTES,
+        ..ProducerOptions::default()
+    };
+    // This fences an earlier replay and ends its transaction, so the reader sees all receipts.
+    let mut producer = Producer::new(&client.host, &client.cluster, options).await?;
+    let mut reader = Reader::new(client).await?;
+    let mut count = 0;
+    while let Some((topic, mut records)) = reader.next().await? {
+        records.retain(|saved| !saved.is_replayed && is_selected(&saved.origin));
+        if records.is_empty() {
+            continue;
+        }
+        if let Err(error) = write(&producer, &topic, &records, client.host.clock().wall_ms()).await {
+            // If the abort fails too, the transaction times out.
+            drop(producer.abort().await);
+            return Err(error.context(|why| format!("the replay stopped after {count} record(s): {why}")));
+        }
+        producer.commit().await?;
+        count += records.len() as u64;
+    }
+    Ok(count)
+}
+
+async fn write(
+    producer: &Producer,
+    saved_in: &Str,
+    records: &[SavedRecord],
+    now_ms: i64,
+) -> Result<(), AdminError> {
+    let mut receipts: Vec<(&Origin, i64)> = Vec::new();
+    for SavedRecord { origin, record, .. } in records {
+        let new = NewRecord {
+            timestamp_ms: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        };
+        producer.send(&origin.topic, origin.partition, new).await?;
+        match receipts.last_mut() {
+            Some((first, end)) if *origin == (Origin { offset: *end, ..Origin::clone(first) }) => *end += 1,
+            _ => receipts.push((origin, origin.offset + 1)),
+        }
+    }
+    for (first, end) in receipts {
+        let value = end.to_string();
+        let headers = [first.to_header(RECEIPT_HEADER)];
+        let receipt =
+            NewRecord { timestamp_ms: now_ms, key: None, value: Some(value.as_bytes()), headers: &headers };
+        producer.send(saved_in, 0, receipt).await?;
+    }
+    Ok(producer.flush().await?)
+}

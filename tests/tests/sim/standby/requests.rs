@@ -1,0 +1,166 @@
+//! Single requests before and after a promotion: sequence gaps, saved records, referrals and members of groups.
+
+use admin::mirrors::saved::{self, Status};
+use client::consumer::data_batches;
+use protocol::batch::{BatchBuilder, BatchOptions};
+use protocol::ids::ProducerId;
+use protocol::messages::{
+    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, MetadataRequest, ShareGroupHeartbeatRequest,
+    StreamsGroupHeartbeatRequest,
+};
+use protocol::{ErrorCode, Records, Request, Str};
+use tests::sim::Broken;
+use wire::client::{Connection, FetchOptions};
+
+use super::faults::Disaster;
+use super::operator::Command;
+use super::sites::{SECOND, Sites};
+
+const TOPIC: &str = "numbers";
+const UNCOPIED: &str = "uncopied";
+
+impl Sites {
+    fn start_quiet() -> Sites {
+        let sites = Sites::start(1, Broken::default());
+        sites.workload.ledger().is_stopped = true;
+        sites
+    }
+
+    /// Writes a record whose value is its sequence number, and returns its offset.
+    fn put(&self, site: usize, topic: &'static str, base_sequence: i32) -> Result<i64, ErrorCode> {
+        let options = BatchOptions {
+            producer_id: ProducerId(7),
+            producer_epoch: 0,
+            base_sequence,
+            ..Default::default()
+        };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(
+            self.world().host().clock().wall_ms(),
+            None,
+            Some(base_sequence.to_string().as_bytes()),
+            &[],
+        );
+        let records = Records::from(&batch.finish());
+        let cluster = self.admin(site).cluster;
+        let written = self.run(async move { cluster.produce_batch(&topic.into(), 0, records, -1).await });
+        written.map(|it| it.unwrap().base_offset).map_err(|error| error.code().unwrap())
+    }
+
+    fn numbers(&self, site: usize) -> Vec<i32> {
+        let cluster = self.admin(site).cluster;
+        let options = FetchOptions { read_committed: true, ..Default::default() };
+        let fetched = self.run(async move { cluster.fetch(&TOPIC.into(), 0, 0, options).await }).unwrap();
+        let batches = data_batches(&fetched, true).unwrap().0;
+        let records = batches.iter().flat_map(|batch| batch.records(1 << 20).unwrap());
+        records.map(|it| String::from_utf8_lossy(&it.unwrap().value.unwrap()).parse().unwrap()).collect()
+    }
+
+    /// Sends a request as a client that is not Weir.
+    fn call_at<R: Request + Sync>(&self, address: String, version: i16, request: R) -> R::Response {
+        let host = self.world().host();
+        self.run(async move {
+            let (connection, _) = Connection::open(&host, &address, Default::default(), None).await.unwrap();
+            connection.call(version, &request).await.unwrap()
+        })
+    }
+
+    fn address(&self, site: usize) -> String {
+        self.clusters[site].addresses().remove(0).1
+    }
+
+    fn coordinator(&self, site: usize, group: &str) -> String {
+        let request = FindCoordinatorRequest { key: group.into(), ..Default::default() };
+        let found = self.call_at(self.address(site), 3, request);
+        format!("{}:{}", found.host, found.port)
+    }
+
+    fn heartbeat(&self, address: &str, member_epoch: i32) -> (ErrorCode, i32) {
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            member_epoch,
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: Some(vec![TOPIC.into()]),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        let response = self.call_at(address.to_owned(), 1, request);
+        (ErrorCode::from_code(response.error_code), response.member_epoch)
+    }
+}
+
+#[test]
+fn a_failover_allows_one_gap_and_the_lost_records_are_replayed_once() {
+    let sites = Sites::start_quiet();
+    sites.create_topic(TOPIC, 1);
+    assert_eq!([0, 1].map(|sequence| sites.put(0, TOPIC, sequence)), [Ok(0), Ok(1)]);
+    assert_eq!(sites.put(0, TOPIC, 4), Err(ErrorCode::OutOfOrderSequenceNumber));
+    sites.pass(6 * SECOND);
+    sites.lose_primary(Disaster::Isolation);
+    sites.create_topic(UNCOPIED, 1);
+    assert_eq!(sites.put(0, UNCOPIED, 0), Ok(0));
+    assert_eq!([2, 3].map(|sequence| sites.put(0, TOPIC, sequence)), [Ok(2), Ok(3)]);
+
+    sites.execute(Command::Failover, None);
+    assert_eq!([1, 4, 4].map(|sequence| sites.put(1, TOPIC, sequence)), [Ok(1), Ok(2), Ok(2)]);
+    assert_eq!(
+        [3, 6].map(|sequence| sites.put(1, TOPIC, sequence)),
+        [Err(ErrorCode::OutOfOrderSequenceNumber); 2]
+    );
+
+    sites.recover_old_primary(Disaster::Isolation);
+    sites.execute(Command::Rejoin, None);
+    let client = sites.admin(1);
+    sites.run(async move {
+        let counts = saved::count(&client).await.unwrap();
+        let saved_of = |topic: &str| counts[&((Str::from(topic), 0), Status::Committed)].records;
+        assert_eq!([TOPIC, UNCOPIED].map(saved_of), [2, 1]);
+        for expected in [2, 0] {
+            assert_eq!(saved::replay(&client, |origin| origin.topic == TOPIC).await.unwrap(), expected);
+        }
+    });
+    sites.pass(3 * SECOND);
+    assert_eq!([0, 1].map(|site| sites.numbers(site)), [[0, 1, 4, 2, 3]; 2]);
+    assert_eq!(sites.finish().broken, Vec::<String>::new());
+}
+
+#[test]
+fn the_old_primary_refers_clients_and_members_of_all_types_join_again() {
+    let sites = Sites::start_quiet();
+    let old = sites.coordinator(0, "g");
+    let (error, epoch) = sites.heartbeat(&old, 0);
+    assert_eq!(error, ErrorCode::None);
+    assert_eq!(sites.heartbeat(&sites.coordinator(1, "g"), 0).0, ErrorCode::CoordinatorNotAvailable);
+
+    sites.execute(Command::Switchover, None);
+    sites.pass(SECOND);
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let [referred, own] = [0, 1].map(|site| sites.call_at(sites.address(site), 12, all.clone()));
+    assert_eq!(
+        (referred.cluster_id, referred.brokers, referred.topics),
+        (own.cluster_id, own.brokers, own.topics)
+    );
+    assert_eq!(sites.heartbeat(&old, epoch).0, ErrorCode::NotCoordinator);
+    let new = sites.coordinator(0, "g");
+    assert_eq!(sites.heartbeat(&new, epoch).0, ErrorCode::UnknownMemberId);
+    let share = ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch: 3,
+        ..Default::default()
+    };
+    let streams = StreamsGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch: 3,
+        ..Default::default()
+    };
+    assert_eq!(sites.call_at(new.clone(), 1, share).error_code, ErrorCode::UnknownMemberId.code());
+    assert_eq!(sites.call_at(new, 0, streams).error_code, ErrorCode::UnknownMemberId.code());
+
+    sites.execute(Command::Switchover, None);
+    sites.pass(SECOND);
+    assert_eq!(sites.heartbeat(&old, epoch).0, ErrorCode::UnknownMemberId, "its session has ended");
+    assert_eq!(sites.finish().broken, Vec::<String>::new());
+}
