@@ -5,6 +5,7 @@
 mod faults;
 mod ledger;
 mod operator;
+mod requests;
 mod sites;
 mod wide_topic;
 mod workload;
