@@ -204,6 +204,18 @@ deliveries:
     podLabels: {}
     podAnnotations: {}
 
+# The installation makes this cluster the standby of another Weir cluster. Upgrades do not change the pair.
+standby:
+  # A Secret with primary.properties, the client settings for the primary. Its other keys, such as certificates, are files
+  # in /etc/weir-link. Empty: no pair.
+  secret: ""
+  # true: the Secret also has standby.properties, with which the primary reaches this cluster. It needs that unless it
+  # runs in the same Kubernetes cluster, with the same authority.
+  linkBack: false
+  mirror: dr
+  # Settings of the mirror: {partner.wait.ms: -1}
+  settings: {}
+
 monitoring:
   # Create objects for the Prometheus operator, and dashboards for Grafana's sidecar.
   serviceMonitor: false

@@ -63,6 +63,8 @@ pub struct Broker {
     pub telemetry: Arc<Telemetry>,
     pub delivery_calls: OnceLock<ServiceCalls>,
     pub service_calls: OnceLock<ServiceCalls>,
+    /// Whether this broker is the dispatcher of deliveries, and a task may still run.
+    pub has_delivery_tasks: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub producer_ids: ProducerIds,
     pub auto_creation: Arc<AutoCreation>,
     pub group_lag: Arc<GroupLag>,
@@ -147,6 +149,11 @@ impl Broker {
         } else {
             active.next().unwrap_or(-1)
         }
+    }
+
+    /// Why a switchover must still wait for the deliveries.
+    pub fn deliveries_obstacle(&self) -> Option<String> {
+        self.has_delivery_tasks.get()?().then(|| "a task of a delivery has not stopped yet".to_owned())
     }
 
     /// The client's authorized operations, as a bit set indexed by operation code.

@@ -34,7 +34,7 @@ use counts::Counts;
 use pace::Pace;
 pub use progress::Verdict;
 use progress::{Progress, Sample};
-pub(crate) use replicas::high_watermarks;
+pub(crate) use replicas::{high_watermarks, leader_offsets};
 use shares::ShareKeys;
 
 /// How long a backlog is cached. Retention runs at this interval, and writes extend a segment's lifetime.

@@ -8,6 +8,7 @@
 //!       │     └─► log_start.rs   applies the source's record deletions
 //!       └─► groups.rs     copies the committed offsets of local groups, up to the end of the copy
 //!   state of a pair ──► partner.rs, on every broker: exchanges it with the other cluster
+//!                   ──► standby.rs: copies all objects and offsets of the primary
 //!   Produce to a copy ──► producer.rs, if allowed: writes to the source and waits until it is copied back
 //! ```
 //!
@@ -26,6 +27,8 @@ mod log_start;
 mod pair_ends;
 mod partner;
 mod producer;
+mod rejoin;
+mod standby;
 mod status;
 mod topics;
 mod validation;
@@ -48,13 +51,15 @@ use wire::client::Cluster;
 use copying::Copying;
 use partner::Partner;
 use producer::SourceProducer;
+use rejoin::RunningRejoin;
 use status::MirrorStatus;
 
 pub use context::MirrorContext;
+pub use error::SyncError;
 pub(crate) use groups::OffsetKind;
 pub use pair_ends::freeze_copies;
 pub use partner::{Contact, change_pair};
-pub(crate) use status::CopyProgress;
+pub use status::CopyProgress;
 
 /// A task that is cancelled on drop.
 struct OwnedTask(Task<()>);
@@ -77,19 +82,26 @@ struct RunningMirror {
     /// The phase and promotion in which the mirror of a pair was started.
     pair_state: Option<(Phase, u32)>,
     exchange: Option<Exchange>,
+    rejoin: Option<RunningRejoin>,
 }
 
 /// The partner of a pair, and the task that contacts it.
 struct Exchange {
     partner: Arc<Partner>,
     _task: OwnedTask,
+    _expiry: OwnedTask,
 }
 
 impl Exchange {
     fn start(context: &Arc<MirrorContext>, mirror: &Mirror) -> Exchange {
         let partner = Arc::new(Partner::new(context, mirror.clone()));
         let run = Arc::clone(&partner).run().instrument(copying::span(&mirror.name));
-        Exchange { partner, _task: OwnedTask(context.host.spawn("pair exchange", run)) }
+        let expiry = standby::expire(Arc::clone(context), mirror.clone());
+        Exchange {
+            partner,
+            _task: OwnedTask(context.host.spawn("pair exchange", run)),
+            _expiry: OwnedTask(context.host.spawn("deleted topics", expiry)),
+        }
     }
 }
 
@@ -103,6 +115,11 @@ impl Mirrors {
     fn follow(&self, context: &Arc<MirrorContext>, image: &Image) {
         let wanted = Mirror::all(image);
         let mut running = self.0.lock();
+        // A former primary has no copies whose progress is known.
+        let copied =
+            running.iter().filter(|(_, it)| it.pair_state.is_none_or(|(phase, _)| phase == Phase::Standby));
+        let former: BTreeMap<Str, Arc<MirrorStatus>> =
+            copied.map(|(name, it)| (name.clone(), Arc::clone(&it.status))).collect();
         running.retain(|name, mirror| wanted.get(name).is_some_and(|values| **values == *mirror.values));
         for (name, values) in wanted {
             let pair_state = image.configs.pair_of(&name).map(|pair| (pair.phase, pair.promotion));
@@ -110,7 +127,11 @@ impl Mirrors {
                 continue;
             }
             let exchange = running.remove(&name).and_then(|mirror| mirror.exchange);
-            let status = Arc::new(MirrorStatus::default());
+            let status = Arc::new(MirrorStatus::new(
+                pair_state.is_some(),
+                former.get(&name).map(Arc::as_ref),
+                context.host.clock().now(),
+            ));
             let mirror = match Mirror::parse(&name, &values) {
                 Ok(mirror) => mirror,
                 Err(error) => {
@@ -120,6 +141,8 @@ impl Mirrors {
                 }
             };
             let exchange = pair_state.map(|_| exchange.unwrap_or_else(|| Exchange::start(context, &mirror)));
+            let of_pair = exchange.as_ref().zip(image.configs.pair());
+            let rejoin = of_pair.map(|(it, pair)| RunningRejoin::start(context, &mirror, &it.partner, pair));
             let producer = mirror.forwards_produce.then(|| SourceProducer::new(context, &mirror)).transpose();
             let producer = producer.unwrap_or_default().map(Arc::new);
             let copying = copying::prepare(context, mirror, &status);
@@ -132,7 +155,7 @@ impl Mirrors {
             let task = OwnedTask(context.host.spawn("mirror", run.instrument(copying::span(&name))));
             running.insert(
                 name,
-                RunningMirror { values, status, producer, copying: weak, task, pair_state, exchange },
+                RunningMirror { values, status, producer, copying: weak, task, pair_state, exchange, rejoin },
             );
         }
     }
@@ -204,7 +227,9 @@ impl Mirrors {
         let running = self.0.lock();
         let copying = running.values().filter_map(|mirror| mirror.copying.upgrade());
         let of_group: Vec<Arc<Copying>> = copying
-            .filter(|copying| copying.mirror.syncs_groups && copying.mirror.has_group(group))
+            .filter(|copying| {
+                copying.standby.is_none() && copying.mirror.syncs_groups && copying.mirror.has_group(group)
+            })
             .collect();
         let group = group.detached();
         (!of_group.is_empty()).then_some(async move {
@@ -220,14 +245,9 @@ impl Mirrors {
         self.0.lock().values().find_map(|mirror| mirror.status.progress(id))
     }
 
-    /// All copies that this broker leads, by mirror.
-    pub fn copies(&self) -> Vec<(Str, PartitionId, CopyProgress)> {
-        let running = self.0.lock();
-        let of = |(name, mirror): (&Str, &RunningMirror)| {
-            let name = name.clone();
-            mirror.status.all().into_iter().map(move |(id, progress)| (name.clone(), id, progress))
-        };
-        running.iter().flat_map(of).collect()
+    /// When this broker began to run a mirror. None if there is no such mirror.
+    pub fn started(&self, mirror: &str) -> Option<Instant> {
+        Some(self.0.lock().get(mirror)?.status.started)
     }
 
     /// The latest result of querying each mirror's source.

@@ -91,7 +91,12 @@ impl Node {
         &self,
         decide: impl FnOnce(&Context<'_>, &mut Random<'_>) -> Result<Decision<A>, Refusal> + Send + 'static,
     ) -> Result<A, Error> {
-        self.writer.perform(decide).await.map(|(response, _)| response)
+        let checked = self.writer.perform(move |context, random| {
+            let decision = decide(context, random)?;
+            crate::decide::check_shared_objects(context.image, &decision.records)?;
+            Ok(decision)
+        });
+        checked.await.map(|(response, _)| response)
     }
 
     /// The error code for a request that is safe to repeat. Any other than NOT_CONTROLLER shows a broker that this

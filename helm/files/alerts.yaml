@@ -270,6 +270,55 @@ groups:
             The source does not have the next records to copy. `weir mirror describe {{ $labels.mirror }}` shows the
             offsets and the possible actions.
 
+      - alert: MirrorBehind
+        expr: max by (namespace, job, mirror) (weir_mirror_possible_loss_seconds{job="weir"}) > 60
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Mirror {{ $labels.mirror }} may lack more than a minute of records.
+          description: >-
+            They are lost if its source is lost now. `weir mirror describe {{ $labels.mirror }}` shows the cause.
+
+      - alert: MirrorIncomplete
+        expr: max by (namespace, job, mirror) (weir_mirror_incomplete{job="weir"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Mirror {{ $labels.mirror }} does not copy some topics, objects or group offsets.
+          description: >-
+            `weir mirror describe {{ $labels.mirror }}` names them, with the reasons.
+
+      - alert: PairUnconfirmed
+        expr: max by (namespace, job, mirror) (weir_pair_unconfirmed{job="weir"}) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: The primary has started and accepts writes without a response of its partner.
+          description: >-
+            If the partner was promoted, both clusters accept writes. Check it with `weir mirror list`.
+
+      - alert: PairPartnerSilent
+        expr: min by (namespace, job, mirror) (weir_pair_partner_silent_seconds{job="weir"}) > 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: No broker reaches the other cluster of pair {{ $labels.mirror }}.
+          description: >-
+            `weir mirror list` shows the error. Fail-over is never automatic.
+
+      - alert: PairWithoutRole
+        expr: max by (namespace, job, mirror, state) (weir_pair_state{job="weir",state!~"primary|standby"}) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: This cluster of a pair is in state {{ $labels.state }}, and neither accepts writes nor copies.
+          description: >-
+            A deposed cluster needs `weir mirror rejoin`, and a waiting one its partner. Repeat an interrupted command.
+
       - alert: DeliveryStopped
         expr: max by (namespace, job, delivery) (weir_delivery_state{job="weir",state=~"stopped|waiting"}) == 1
         for: 5m

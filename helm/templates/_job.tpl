@@ -1,6 +1,7 @@
 {{/* A pod that runs `weir` commands in order and exits: {root, commands: argument lists, files: files from Secrets,
 keyed by their path in /etc/weir, usesStore: whether the commands get the credentials of the object store,
-variables: for each command, its environment variables from Secrets, account: a service account whose token they get}. */}}
+variables: for each command, its environment variables from Secrets, account: a service account whose token they get,
+link: a Secret that the last command gets in /etc/weir-link}. */}}
 {{- define "weir.commands" -}}
 {{- $root := .root }}{{ $last := last .commands -}}
 restartPolicy: {{ .restartPolicy | default "Never" }}
@@ -27,10 +28,13 @@ initContainers:
 {{- end }}
 {{- end }}
 containers:
-  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last "usesStore" .usesStore "variables" (and .variables (last .variables))) | nindent 4 }}
+  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last "link" .link "usesStore" .usesStore "variables" (and .variables (last .variables))) | nindent 4 }}
 {{- $storeVolume := and .usesStore (include "weir.storeVolume" $root) }}
-{{- if or (include "weir.isSecured" $root) $storeVolume }}
+{{- if or (include "weir.isSecured" $root) $storeVolume .link }}
 volumes:
+{{- end }}
+{{- with .link }}
+  - {name: link, secret: {secretName: {{ . | quote }}}}
 {{- end }}
 {{- if include "weir.isSecured" $root }}
   - {{- include "weir.settingsVolume" (dict "root" $root "isCommand" true "files" .files) | nindent 4 }}
@@ -56,8 +60,11 @@ env:
   - {name: MACHINE, value: 127.0.0.1}
 {{- if .usesStore }}{{ include "weir.storeEnvironment" .root }}{{ end }}
 {{- $storeMount := and .usesStore (include "weir.storeMount" .root) }}
-{{- if or (include "weir.isSecured" .root) $storeMount }}
+{{- if or (include "weir.isSecured" .root) $storeMount .link }}
 volumeMounts:
+{{- end }}
+{{- if .link }}
+  - {name: link, mountPath: /etc/weir-link, readOnly: true}
 {{- end }}
 {{- if include "weir.isSecured" .root }}
   - {name: settings, mountPath: /etc/weir, readOnly: true}

@@ -1,5 +1,6 @@
 {{- /* Creates the deliveries of the values, or makes them match. Each command gets only the secrets of its delivery. */}}
-{{- with (.Values.deliveries).definitions }}
+{{- /* A new standby gets them from its primary. */}}
+{{- with and (not (and .Release.IsInstall (.Values.standby).secret)) (.Values.deliveries).definitions }}
 {{- $commands := list }}{{ $variables := list }}
 {{- range $name, $definition := . }}
 {{- $words := list "delivery" "apply" }}{{ $own := dict }}

@@ -156,11 +156,20 @@ pub(crate) async fn high_watermarks(
     group_lag: &GroupLag,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> BTreeMap<TopicPartition, Offset> {
+    let all = offsets(group_lag, partitions, |_| true).await;
+    all.into_iter().map(|(partition, offsets)| (partition, offsets.high_watermark)).collect()
+}
+
+async fn offsets(
+    group_lag: &GroupLag,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+    is_usable: fn(&Arc<Partition>) -> bool,
+) -> BTreeMap<TopicPartition, Offsets> {
     let image = group_lag.logs.metadata.applied();
     let (mut known, mut elsewhere) = (BTreeMap::new(), BTreeMap::<i32, LagQuery>::new());
     for partition in partitions {
-        if let Some(replica) = local(group_lag, &image, &partition) {
-            known.insert(partition, replica.offsets().high_watermark);
+        if let Some(replica) = local(group_lag, &image, &partition).filter(is_usable) {
+            known.insert(partition, replica.offsets());
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
         {
@@ -168,8 +177,16 @@ pub(crate) async fn high_watermarks(
         }
     }
     let response = query_leaders(group_lag, &image, elsewhere).await;
-    known.extend(response.into_iter().map(|(partition, (offsets, _))| (partition, offsets.high_watermark)));
+    known.extend(response.into_iter().map(|(partition, (offsets, _))| (partition, offsets)));
     known
+}
+
+/// The offsets that the leaders report. Those of a local follower would be too low for a moment.
+pub(crate) async fn leader_offsets(
+    group_lag: &GroupLag,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+) -> BTreeMap<TopicPartition, Offsets> {
+    offsets(group_lag, partitions, |replica| replica.role() == Role::Leader).await
 }
 
 /// Queries the leaders concurrently, so that unreachable brokers cost one time-out together.

@@ -507,7 +507,24 @@ pub const MIRROR_LAG: Name =
 pub const MIRROR_LAG_BYTES: Name =
     gauge("weir_mirror_lag_bytes", "Mirror lag in bytes, estimated from the records copied last.");
 pub const MIRROR_BEHIND: Name =
-    gauge("weir_mirror_behind_seconds", "Time for which the copy has been behind the source.");
+    gauge("weir_mirror_behind_seconds", "Time since the copy was last known to be complete.");
+pub const MIRROR_POSSIBLE_LOSS: Name = gauge(
+    "weir_mirror_possible_loss_seconds",
+    "Time whose records a loss of the source may cost, by `mirror`. +Inf if it is unknown.",
+);
+pub const MIRROR_INCOMPLETE: Name = gauge(
+    "weir_mirror_incomplete",
+    "1 if topics, other objects or group offsets are not copied, by `mirror`.",
+);
+pub const PAIR_STATE: Name = gauge("weir_pair_state", "1 for the `state` of this cluster in its pair.");
+pub const PAIR_PROMOTION: Name =
+    gauge("weir_pair_promotion", "The newest promotion that this cluster knows.");
+pub const PAIR_UNCONFIRMED: Name = gauge(
+    "weir_pair_unconfirmed",
+    "1 if the primary accepts writes although its partner has not responded since its start.",
+);
+pub const PAIR_SILENCE: Name =
+    gauge("weir_pair_partner_silent_seconds", "Time since the last response of the partner.");
 pub const MIRROR_STOPPED: Name =
     gauge("weir_mirror_stopped", "1 if copying has stopped because the source lacks the next offset.");
 pub const MIRROR_UNREACHABLE: Name =

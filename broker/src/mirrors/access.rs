@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::Instant;
 use metadata::acls::{Acl, WILDCARD, all_entries, described_entries, is_of_mirror};
+use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::quotas::Entity;
 use metadata::{Image, Mirror};
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
@@ -45,6 +46,9 @@ impl AccessSync {
             return None;
         }
         self.compared = Some(now);
+        if is_cut_over(image, mirror) {
+            return Some(String::new());
+        }
         // Try both, so that one failure does not hide the other.
         let acls = if mirror.syncs_acls { take_over_acls(copying, image).await } else { Ok(()) };
         let quotas = if mirror.syncs_quotas { self.take_over_quotas(copying, image).await } else { Ok(()) };
@@ -81,6 +85,16 @@ impl AccessSync {
         self.quotas = known;
         Ok(())
     }
+}
+
+/// Whether all topics were cut over. An ACL that is revoked here afterwards must not return.
+fn is_cut_over(image: &Image, mirror: &Mirror) -> bool {
+    let mirrored = image
+        .configs
+        .of_kind(metadata::ResourceType::TOPIC)
+        .filter(|(topic, values)| values.contains_key(TOPIC_SOURCE_ID) && mirror.has_topic(topic));
+    let writers: BTreeSet<_> = mirrored.map(|(topic, _)| Mirror::of_topic(image, topic)).collect();
+    writers.contains(&None) && !writers.contains(&Some(&mirror.name))
 }
 
 async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncError> {

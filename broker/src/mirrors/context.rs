@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use host::Host;
+use metadata::{Image, Mirror};
 use security::ClientQuotas;
 
 use crate::cluster::controller_link::ControllerLink;
@@ -28,4 +29,13 @@ pub struct MirrorContext {
     pub group_lag: Arc<GroupLag>,
     /// Divides the rate limit of a mirror among the brokers.
     pub client_quotas: Arc<ClientQuotas>,
+}
+
+impl MirrorContext {
+    /// Whether this broker is the owner, which the mirror's name selects among the live brokers.
+    pub(super) fn owns(&self, mirror: &Mirror, image: &Image) -> bool {
+        let active: Vec<i32> = image.cluster.brokers().filter(|b| b.is_active()).map(|b| b.id).collect();
+        let sum: usize = mirror.name.bytes().map(usize::from).sum();
+        active.get(sum % active.len().max(1)) == Some(&self.config.node_id)
+    }
 }

@@ -17,6 +17,7 @@ use super::MirrorContext;
 use super::access::AccessSync;
 use super::fetchers::Fetchers;
 use super::groups::{Arrivals, GroupOffsets};
+use super::standby::{self, Standby};
 use super::status::{CopyState, MirrorStatus};
 use super::topics::TopicSync;
 use super::{OwnedTask, groups};
@@ -44,19 +45,22 @@ pub(super) struct Copying {
     pub(super) status: Arc<MirrorStatus>,
     pub(super) groups: GroupOffsets,
     pub(super) arrivals: Arrivals,
+    /// Set in a pair.
+    pub(super) standby: Option<Standby>,
     throttle: Throttle,
     /// Signals that the cached metadata of the source is outdated.
     pub(super) is_stale: Notify,
 }
 
-/// The state for `run`; None if the mirror is paused or its configuration is unusable.
+/// The state for `run`; None if the mirror is paused, is that of a primary, or its configuration is unusable.
 pub(super) fn prepare(
     context: &Arc<MirrorContext>,
     mirror: Mirror,
     status: &Arc<MirrorStatus>,
 ) -> Option<Arc<Copying>> {
     let (name, now) = (mirror.name.clone(), context.host.clock().now());
-    if mirror.is_paused {
+    let is_idle = context.metadata.applied().configs.pair_of(&name).is_some_and(|pair| !pair.phase.copies());
+    if mirror.is_paused || is_idle {
         status.record_refresh(now, Ok(None));
         return None;
     }
@@ -79,8 +83,10 @@ pub(super) fn span(name: &str) -> tracing::Span {
 pub(super) async fn run(copying: Arc<Copying>) {
     let host = &copying.context.host;
     let now = host.clock().now();
-    let _groups =
-        OwnedTask(host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()));
+    let _others = OwnedTask(match copying.standby {
+        Some(_) => host.spawn("standby", standby::run(Arc::clone(&copying)).in_current_span()),
+        None => host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()),
+    });
     let (mut fetchers, mut syncs) = (Fetchers::default(), (TopicSync::default(), AccessSync::default()));
     let (clock, mut refresh_at) = (host.clock(), now);
     loop {
@@ -120,6 +126,7 @@ impl Copying {
         let node_options = node_options(&context, &mirror)?;
         let source = cluster(&context.host, &mirror, node_options.clone());
         let throttle = Throttle::new(context.host.clock(), Duration::from_secs(1), RATE_WINDOWS);
+        let standby = context.metadata.applied().configs.pair_of(&mirror.name).map(|_| Standby::new());
         let copying = Copying {
             context,
             mirror,
@@ -128,6 +135,7 @@ impl Copying {
             status,
             groups: GroupOffsets::default(),
             arrivals: Arrivals::default(),
+            standby,
             throttle,
             is_stale: Notify::new(),
         };
@@ -174,13 +182,6 @@ impl Copying {
         let view = self.source.view();
         !view.brokers.is_empty()
             && led.iter().any(|(partition, _)| !view.topics.contains_key(&partition.topic))
-    }
-
-    /// Whether this broker is the owner, which the mirror's name selects among the live brokers.
-    fn is_owner(&self, image: &Image) -> bool {
-        let active: Vec<i32> = image.cluster.brokers().filter(|b| b.is_active()).map(|b| b.id).collect();
-        let sum: usize = self.mirror.name.bytes().map(usize::from).sum();
-        active.get(sum % active.len().max(1)) == Some(&self.context.config.node_id)
     }
 
     /// Finalizes the copies whose cut-over has started. Returns true if some are not finished.
@@ -237,7 +238,7 @@ impl Copying {
     }
 
     async fn refresh(&self, image: &Image, led: &[LedCopy], (topics, access): &mut (TopicSync, AccessSync)) {
-        let is_owner = self.is_owner(image);
+        let is_owner = self.standby.is_none() && self.context.owns(&self.mirror, image);
         let mut names: Vec<Str> = led.iter().map(|(partition, _)| partition.topic.clone()).collect();
         names.dedup();
         let found = match self.source.refresh(if is_owner { None } else { Some(&names) }).await {
@@ -278,7 +279,7 @@ fn waiting_for_replicas() -> CopyState {
     CopyState::Waiting("its replicas have not caught up".to_owned())
 }
 
-fn node_options(context: &MirrorContext, mirror: &Mirror) -> Result<NodeOptions, SecurityError> {
+pub(super) fn node_options(context: &MirrorContext, mirror: &Mirror) -> Result<NodeOptions, SecurityError> {
     let security = ClientSecurity::of(&mirror.client)?;
     if let (Some(security), Some(source)) = (&security, &context.config.aws_credentials) {
         security.use_aws_credentials(source);

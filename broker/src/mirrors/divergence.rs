@@ -85,6 +85,20 @@ impl Divergence {
         }
     }
 
+    /// A standby drops only the records that its primary has deleted. A rejoin saves all others first.
+    pub(super) fn remedy_in_pair(self, source_start: Offset) -> Result<Remedy, CopyState> {
+        match self {
+            Divergence::Overtaken { start, .. } => Ok(Remedy::RestartAt(start)),
+            Divergence::Cut { here, .. } | Divergence::Unrelated { here, .. } => {
+                Err(CopyState::Diverged(format!(
+                    "the primary lacks records that were copied before offset {here}; run `weir mirror rejoin`, which \
+                 saves them"
+                )))
+            }
+            _ => self.remedy(OnDivergence::Fail, source_start),
+        }
+    }
+
     pub(super) fn to_message(self) -> String {
         const CURE: &str = "set on.divergence=skip to continue with the source's records, or restart to copy the \
              partition again";

@@ -1,12 +1,13 @@
 //! Why a step of a mirror has failed, or has to wait.
 
+use metadata::pair::calls::Failure;
 use protocol::ErrorCode;
 use wire::client::{CallError, ClusterError, SecurityError};
 
 use super::copying::to_message;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SyncError {
+pub enum SyncError {
     #[error("{}", to_message(.0))]
     Source(#[from] ClusterError),
     #[error(transparent)]
@@ -15,6 +16,16 @@ pub(super) enum SyncError {
     Controller(#[from] CallError),
     #[error(transparent)]
     Coordinator(#[from] ErrorCode),
+    #[error(transparent)]
+    Pair(#[from] Failure),
+    #[error("the mirror is not running")]
+    NotRunning,
+    #[error("some objects of the primary are not stored yet")]
+    ObjectsRemain,
+    #[error("a group coordinator is unavailable in one of the clusters")]
+    UnknownGroups,
+    #[error("the leader of a copy does not respond")]
+    UnknownEnds,
     #[error("{0}")]
     ShareOffsets(String),
     #[error(

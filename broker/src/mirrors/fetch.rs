@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use host::Instant;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::fetch_response::PartitionData;
@@ -43,6 +44,8 @@ pub(super) struct FetchItem {
     pub(super) log_end: Offset,
     /// The topic id at the source; zero if it has none.
     pub(super) source_id: Uuid,
+    /// The response describes the source at this time or later.
+    pub(super) requested_at: Instant,
 }
 
 impl FetchItem {

@@ -25,6 +25,7 @@ use super::copying::{self, Copying, LedCopy, to_message};
 use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
 use super::fetch::{self, FetchItem, NoResponse, SourceLink};
 use super::log_start::LogStarts;
+use super::standby::Standby;
 use super::status::CopyState;
 use crate::partition::{MirrorError, MirroredRecords, Partition};
 use crate::replication::isr_changes::raise_leader_epoch;
@@ -49,8 +50,9 @@ impl Fetchers {
             let (end, is_complete) = partition.copy_end();
             !is_complete && !end.is_return()
         };
+        let obstacle = copying.standby.as_ref().and_then(Standby::source_obstacle).map(CopyState::Waiting);
         for (partition, _) in led.iter().filter(is_fetched) {
-            match source_leader(&view, image, partition) {
+            match obstacle.clone().map_or_else(|| source_leader(&view, image, partition), Err) {
                 Ok(leader) => {
                     wanted.insert(partition.id, leader);
                 }
@@ -78,7 +80,8 @@ impl Fetchers {
         }
         self.running.retain(|_, (fetcher, _)| !fetcher.is_empty());
         self.assigned = wanted;
-        copying.status.retain(|id| led.iter().any(|(partition, _)| partition.id == id));
+        let led: BTreeSet<PartitionId> = led.iter().map(|(partition, _)| partition.id).collect();
+        copying.status.retain(|id| led.contains(&id));
     }
 }
 
@@ -187,7 +190,7 @@ fn note_responses(
     let response: BTreeSet<PartitionId> = responses.iter().map(|(item, _)| item.id()).collect();
     let now = copying.context.host.clock().now();
     due.iter().filter(|item| !response.contains(&item.id())).for_each(|item| {
-        copying.status.unchanged(item.id(), now);
+        copying.status.unchanged(item.id(), item.requested_at, now);
     });
     for (item, data) in responses.iter().filter(|(_, data)| data.error_code == ErrorCode::None.code()) {
         starts.note(&item.followed.partition, Offset(data.log_start_offset), now);
@@ -232,7 +235,7 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
         let log_end = position.offset;
         position.offset = skips.get(&partition.id).copied().unwrap_or(log_end).max(log_end);
         let source_id = view.topics.get(&partition.topic).map_or(Uuid::ZERO, |topic| topic.id);
-        ready.push(FetchItem { followed, position, log_end, source_id });
+        ready.push(FetchItem { followed, position, log_end, source_id, requested_at: now });
     }
     ready
 }
@@ -343,7 +346,13 @@ async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Res
     }
     let (source_end, end) = (Offset(data.high_watermark), partition.offsets().log_end);
     let came = (bytes, (end.0 - item.log_end.0).max(0));
-    copying.status.copied(partition.id, (source_end, end), came, context.host.clock().now());
+    copying.status.copied(
+        partition.id,
+        (source_end, end),
+        came,
+        item.requested_at,
+        context.host.clock().now(),
+    );
     Ok(())
 }
 
@@ -396,7 +405,11 @@ async fn mend(
     source_start: Offset,
 ) -> Result<Skip, NotCopied> {
     let (partition, epoch) = (&item.followed.partition, item.followed.leader_epoch);
-    let remedy = divergence.remedy(copying.mirror.on_divergence, source_start).map_err(NotCopied::Stopped)?;
+    let remedy = match copying.standby {
+        Some(_) => divergence.remedy_in_pair(source_start),
+        None => divergence.remedy(copying.mirror.on_divergence, source_start),
+    };
+    let remedy = remedy.map_err(NotCopied::Stopped)?;
     let (topic, index) = (&partition.topic, partition.id.partition);
     tracing::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
     match remedy {

@@ -30,10 +30,10 @@ use crate::mirrors::error::SyncError;
 use crate::settings::topic_settings::CopyEnd;
 
 /// The offsets of one group, by partition.
-type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 /// How a type of group stores its position.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OffsetKind {
     Committed,
     Share,
@@ -41,7 +41,7 @@ pub(crate) enum OffsetKind {
 
 impl OffsetKind {
     /// Other protocols, such as those of Connect workers and the schema registry, have no offsets.
-    fn of_protocol(protocol_type: &str) -> Option<OffsetKind> {
+    pub(super) fn of_protocol(protocol_type: &str) -> Option<OffsetKind> {
         match protocol_type {
             "consumer" | "streams" | "" => Some(OffsetKind::Committed),
             "share" => Some(OffsetKind::Share),
@@ -63,12 +63,38 @@ impl OffsetKind {
         requested: &Offsets,
     ) -> Result<Offsets, SyncError> {
         match self {
-            OffsetKind::Committed => committed::here(context, group, requested).await,
+            OffsetKind::Committed => committed::here(context, group, Some(requested)).await,
             OffsetKind::Share => share::here(context, group, requested).await,
         }
     }
 
-    async fn store(self, context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, SyncError> {
+    pub(super) async fn all_here(self, context: &MirrorContext, group: &Str) -> Result<Offsets, SyncError> {
+        match self {
+            OffsetKind::Committed => committed::here(context, group, None).await,
+            OffsetKind::Share => share::all_here(context, group).await,
+        }
+    }
+
+    /// A share group loses the offsets of the whole topics.
+    pub(super) async fn delete(
+        self,
+        context: &MirrorContext,
+        group: &Str,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<(), SyncError> {
+        let codes = match self {
+            OffsetKind::Committed => committed::delete(context, group, partitions).await?,
+            OffsetKind::Share => share::delete(context, group, &partitions).await?,
+        };
+        codes.into_iter().find(|code| *code != ErrorCode::None).map_or(Ok(()), |code| Err(code.into()))
+    }
+
+    pub(super) async fn store(
+        self,
+        context: &MirrorContext,
+        group: &Str,
+        offsets: &Offsets,
+    ) -> Result<bool, SyncError> {
         match self {
             OffsetKind::Committed => committed::store(context, group, offsets).await,
             OffsetKind::Share => share::store(context, group, offsets).await,

@@ -124,7 +124,7 @@ fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> Counterpart
 }
 
 /// Creates the offsets topic, because group offsets are copied before the first group connects.
-async fn create_offsets_topic(
+pub(super) async fn create_offsets_topic(
     copying: &Copying,
     image: &Image,
     refused: &mut Refused,

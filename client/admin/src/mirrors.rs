@@ -1,16 +1,23 @@
 //! The state of mirrors, as the leaders of their copies report it.
 
 pub mod cutover;
+pub mod drill;
 pub mod fence;
 mod groups;
+pub mod incomplete;
+pub mod loss;
 pub mod lost_markers;
 pub mod pair;
+pub mod saved;
 pub mod source;
+pub mod streams;
 pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Mirror;
+use metadata::pair::Phase;
+use metadata::pair::calls::Report;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
 use protocol::messages::{
     DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -36,9 +43,11 @@ pub struct Copied {
 }
 
 impl Copied {
-    /// The records that remain to be copied if the copy ends at `end`. None if the source has not responded yet.
+    /// The records that remain to be copied if the copy ends at `end`. None if that is unknown.
     pub fn lag(&self, end: i64) -> Option<i64> {
-        (self.source_end >= 0).then(|| (self.source_end - end).max(0))
+        (self.source_end >= 0)
+            .then(|| (self.source_end - end).max(0))
+            .filter(|lag| *lag > 0 || !self.is_stale())
     }
 }
 
@@ -52,6 +61,19 @@ pub struct Summary {
     pub behind_ms: Option<i64>,
     pub refused_topics: usize,
     pub obstacle: Option<Str>,
+}
+
+impl Summary {
+    /// The mirror of a pair has the state of its cluster, unless it has a problem as a standby. `status` is that of any broker.
+    pub fn in_pair(mut self, name: &str, status: &Report) -> Summary {
+        if let Some(pair) = status.pair.as_ref().filter(|pair| pair.mirror == name) {
+            if pair.phase != Phase::Standby || self.state == "copying" {
+                self.state = pair.phase.name();
+            }
+            self.obstacle = self.obstacle.or(status.link_failure.as_ref().map(|why| why.to_string().into()));
+        }
+        self
+    }
 }
 
 /// End offsets by partition.
@@ -109,7 +131,11 @@ impl Known {
             state,
             topics: topics.len(),
             partitions: copies.len(),
-            behind_ms: copies.iter().map(|(_, copy)| copy.behind_ms.max(0)).max(),
+            behind_ms: copies
+                .iter()
+                .map(|(_, copy)| copy.behind_ms)
+                .max()
+                .filter(|_| copies.iter().all(|(_, copy)| copy.behind_ms >= 0)),
             refused_topics: statuses.iter().map(|status| status.refused.len()).sum(),
             obstacle: obstacle.cloned(),
         }
@@ -217,9 +243,9 @@ pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<
 pub fn left_out(statuses: &[SourceStatus]) -> Vec<String> {
     let refused = statuses.iter().flat_map(|status| &status.refused);
     let refused = refused.map(|refused| format!("topic {} is not copied: {}", refused.topic, refused.reason));
-    let obstacles =
-        statuses.iter().map(|status| status.access_obstacle.as_str()).filter(|why| !why.is_empty());
-    refused.chain(obstacles.map(str::to_owned)).collect()
+    let obstacles: BTreeSet<&str> =
+        statuses.iter().flat_map(|status| status.access_obstacle.lines()).collect();
+    refused.chain(obstacles.into_iter().map(str::to_owned)).collect()
 }
 
 /// The local end offsets of a mirror's partitions.

@@ -6,6 +6,7 @@ use metadata::configs::Values;
 use metadata::deliveries::Author;
 use metadata::documents::RUN_TIME_SETTINGS;
 use metadata::ownership::Requirement;
+use metadata::pair::objects::is_state_of_topic;
 use metadata::{ConfigResource, Record, ResourceType, balancer};
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -31,7 +32,11 @@ const OF_WEIR_VERSION_2: [&str; 4] = [
     "weir.remote.copy.max.delay.ms",
     "weir.remote.storage.id",
 ];
-const OF_WEIR_VERSION_3: [&str; 2] = ["weir.fetch.check.crcs", "weir.remote.restore.pending"];
+const OF_WEIR_VERSION_3: [&str; 4] =
+    ["deleted.topics.grace.ms", "partner.wait.ms", "weir.fetch.check.crcs", "weir.remote.restore.pending"];
+
+/// The defaults in which Weir keeps its own state.
+const STATE_OF_CLUSTER: [&str; 2] = ["weir.remote.restore.pending", "weir.remote.storage.id"];
 
 /// Kafka's `AlterConfigOp.OpType`.
 const OPERATIONS: [i8; 4] = [SET, DELETE, APPEND, SUBTRACT];
@@ -251,6 +256,8 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
             changes.retain(|name, _| !RUN_TIME_SETTINGS.contains(&name.as_str()));
             // Without its stored mode, an upgraded cluster would start to move replicas.
             changes.remove(balancer::MODE);
+            // Tools for topics as code would otherwise end a mirror or a restore, or detach the bucket.
+            changes.retain(|name, _| !is_state_of_topic(name) && !STATE_OF_CLUSTER.contains(&name.as_str()));
             changes.extend(named.clone());
             super::ownership::check_configs(context.image, &resource, &changes)?;
             alter(context, &resource, changes)
@@ -389,8 +396,10 @@ pub(super) fn alter(
     let is_broker = resource.kind == ResourceType::BROKER;
     let changes: Changes =
         changes.into_iter().filter(|(name, new)| is_broker || present.get(name) != new.as_ref()).collect();
+    super::pair::check_configs(context.image, resource, &changes)?;
     let mut records: Vec<Record> =
         changes.iter().map(|(name, value)| record(resource, name, value.clone())).collect();
+    records.extend(super::leader_epochs::after_lost_source(context, resource, &changes));
     if resource.kind == ResourceType::MIRROR && !records.is_empty() {
         records.extend(super::producer_ids::leave_sources_range(context));
     }

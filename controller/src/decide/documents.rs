@@ -49,7 +49,7 @@ fn invalid(message: impl Into<String>) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
-fn changes_of(fields: &Fields) -> Changes {
+pub(super) fn changes_of(fields: &Fields) -> Changes {
     fields.iter().map(|(name, value)| (Str::from(name.as_str()), value.as_deref().map(Str::from))).collect()
 }
 

@@ -7,6 +7,7 @@ mod configs;
 mod delegation_tokens;
 mod kafka_log;
 mod pair;
+mod pair_objects;
 mod partitions;
 mod random;
 mod tiering_configs;

@@ -46,6 +46,12 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
         return outcome
             .map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)));
     }
+    if let Some(import) = console::decode(&request.request_data) {
+        let outcome =
+            node.perform(move |context, random| Ok(decide::import_objects(context, &import, random))).await;
+        return outcome
+            .map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)));
+    }
     let sender = match EnvelopeSender::of(&request) {
         Ok(sender) if sender.principal.is_of_client() => sender,
         Ok(EnvelopeSender { principal, .. }) => {

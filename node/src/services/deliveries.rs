@@ -58,6 +58,8 @@ pub fn attach_dispatcher(broker: &Broker, registry: &Arc<Registry>) -> Arc<Dispa
         let (dispatcher, is_inter_broker) = (Arc::clone(&called), cx.listener().name == listener);
         Box::pin(async move { dispatcher.call(&cx, is_inter_broker, &call).await })
     }));
+    let watched = Arc::clone(&dispatcher);
+    broker.has_delivery_tasks.get_or_init(|| Box::new(move || watched.has_tasks()));
     dispatcher
 }
 

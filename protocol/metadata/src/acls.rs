@@ -51,6 +51,20 @@ pub struct Acl {
     pub permission_type: i8,
 }
 
+impl Acl {
+    pub fn of_record(record: &AccessControlEntryRecord) -> Acl {
+        Acl {
+            resource_type: record.resource_type,
+            resource_name: record.resource_name.detached(),
+            pattern_type: record.pattern_type,
+            principal: record.principal.detached(),
+            host: record.host.detached(),
+            operation: record.operation,
+            permission_type: record.permission_type,
+        }
+    }
+}
+
 /// An entry with its parsed host pattern.
 #[derive(Clone, Debug)]
 struct Entry {
@@ -273,6 +287,10 @@ impl Acls {
         self.entries.is_empty()
     }
 
+    pub fn get(&self, id: Uuid) -> Option<&Acl> {
+        self.entries.get(&id).map(|entry| &entry.acl)
+    }
+
     /// Whether an equal entry exists.
     pub fn contains(&self, acl: &Acl) -> bool {
         let of_type = self.by_resource.get(&acl.resource_type);
@@ -308,15 +326,7 @@ impl Acls {
     }
 
     pub(crate) fn insert(&mut self, record: &AccessControlEntryRecord) {
-        let acl = Acl {
-            resource_type: record.resource_type,
-            resource_name: record.resource_name.detached(),
-            pattern_type: record.pattern_type,
-            principal: record.principal.detached(),
-            host: record.host.detached(),
-            operation: record.operation,
-            permission_type: record.permission_type,
-        };
+        let acl = Acl::of_record(record);
         if self.entries.contains_key(&record.id) {
             self.remove(record.id);
         }

@@ -25,6 +25,8 @@ pub const END_FROZEN: &str = "frozen";
 pub const MIRRORING_FROM_BITS: u32 = 22;
 /// The config of a mirrored topic that holds the source topic's id, because names can be reused.
 pub const TOPIC_SOURCE_ID: &str = "weir.mirror.source.id";
+/// A copy without a response of its source for this long no longer counts as caught up.
+pub const STALE_AFTER_MS: i64 = 3_000;
 /// The size limit of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
@@ -73,6 +75,8 @@ pub struct Mirror {
     pub is_paused: bool,
     /// How long a primary waits for its partner after all controllers were down. None means unlimited.
     pub partner_wait: Option<Duration>,
+    /// How long a standby keeps a topic that was deleted at its primary.
+    pub deleted_topics_grace_ms: i64,
     pub syncs_configs: bool,
     pub syncs_groups: bool,
     pub syncs_acls: bool,
@@ -119,6 +123,7 @@ impl Mirror {
             forwards_produce: configs.bool("forward.produce"),
             is_paused: configs.bool("paused"),
             partner_wait: u64::try_from(configs.long("partner.wait.ms")).ok().map(Duration::from_millis),
+            deleted_topics_grace_ms: configs.long("deleted.topics.grace.ms"),
             syncs_configs: configs.bool("sync.topic.configs"),
             syncs_groups: configs.bool("sync.group.offsets"),
             syncs_acls: configs.bool("sync.acls"),

@@ -10,6 +10,7 @@
 //! **Invariant:** a promotion number belongs to one cluster, and only that cluster accepts writes under it.
 
 pub mod calls;
+pub mod objects;
 mod transitions;
 
 use std::time::Duration;

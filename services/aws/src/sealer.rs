@@ -27,7 +27,7 @@ const RETRY_WAIT: Duration = Duration::from_millis(200);
 fn changing(image: &Image) -> impl Iterator<Item = &Str> {
     DocumentKind::Stream
         .all(&image.configs)
-        .filter(|(_, values)| values.contains_key(FIRST_PLAN_FIELD))
+        .filter(|(_, values)| values.contains_key(FIRST_PLAN_FIELD) && image.configs.accepts_writes())
         .map(|(name, _)| name)
 }
 

@@ -248,6 +248,8 @@ pub struct Task {
     pub definition: Definition,
     /// Rises with each change of the definition. A task ends if a later version has started.
     pub version: u64,
+    /// Identifies the newest fail-over of the cluster's pair; 0 if there was none.
+    pub failover: u32,
     /// Below `Definition::tasks`.
     pub index: u32,
     /// Another job sends or dismisses the dead letters, so this task must not fence it.
@@ -270,6 +272,7 @@ impl Task {
             kafka,
             definition,
             version: 0,
+            failover: 0,
             index: 0,
             has_resend: false,
             destination,

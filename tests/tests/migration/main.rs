@@ -5,3 +5,4 @@ mod mirror;
 mod mirror_maker;
 mod roles;
 mod running_clients;
+mod standby;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin::mirrors::saved::Status;
 use clap::{Args, Subcommand};
 
 use super::{DryRunByDefault, Target, dry_run, values};
@@ -52,6 +53,8 @@ pub enum MirrorCommand {
     /// Make mirrored topics writable once writes at the source have stopped. Clients continue at the same offsets
     #[command(arg = dry_run())]
     Cutover(MirrorCutoverArgs),
+    /// List the records that a rejoin or a fail-over has saved, and append them to their topics
+    Replay(MirrorReplayArgs),
     /// Replicate between any clusters like MirrorMaker 2, using its mm2.properties; runs until stopped
     #[command(arg = dry_run())]
     Run(MirrorRunArgs),
@@ -60,6 +63,14 @@ pub enum MirrorCommand {
     Rollback(MirrorRollbackArgs),
     /// Compare mirrored topics with the source, batch by batch, and report the first difference
     Verify(MirrorVerifyArgs),
+    /// Check whether a fail-over to this standby would work now, without changing anything
+    Drill {
+        /// Name of the mirror
+        name: String,
+        /// Fail if a fail-over may lose the records of a longer time
+        #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
+        max_loss: Duration,
+    },
     /// Make this standby the primary of its pair while both clusters run. No record is lost or repeated
     Switchover(MirrorRoleArgs),
     /// Make this standby the primary of its pair because the primary is lost
@@ -212,4 +223,24 @@ pub struct MirrorCutoverArgs {
     /// Do not wait until group offsets are copied
     #[arg(long)]
     pub without_groups: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct MirrorReplayArgs {
+    /// Name of the mirror
+    pub name: String,
+    /// Only the records of this topic; may be repeated
+    #[arg(short, long = "topic", value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Only the records with this status. Default: list all, and replay the committed ones
+    #[arg(long, value_name = "STATUS", value_parser = Status::ALL.map(Status::name))]
+    pub status: Option<String>,
+    /// List each record with its key and value
+    #[arg(long, conflicts_with = "execute")]
+    pub records: bool,
+    /// Append the records. A record is never appended twice
+    #[arg(long)]
+    pub execute: bool,
+    #[command(flatten)]
+    pub preview: super::DryRunByDefault,
 }

@@ -23,10 +23,12 @@ use crate::output::Output;
 mod aborting_producer;
 mod access;
 mod carry;
+mod drill;
 mod keys;
 mod pause;
 mod plan;
 mod progress_file;
+mod replay;
 mod rollback;
 mod standby;
 mod verify;
@@ -43,6 +45,7 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
         MirrorCommand::Create(args) => create(&client, wait_limit, args).await,
         MirrorCommand::List => list(&client).await,
         MirrorCommand::Describe { name } => describe(&client, &name).await,
+        MirrorCommand::Drill { name, max_loss } => drill::run(&client, &name, max_loss).await,
         MirrorCommand::Pause { name } => {
             let output = set_paused(&client, name.clone(), true).await?;
             if !client.is_dry_run {
@@ -67,6 +70,7 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
             mirror_maker::run(&client.host, &args.file, &args.clusters, args.metrics.as_deref()).await?;
             Ok(Output::new(&[]))
         }
+        MirrorCommand::Replay(args) => Ok(Box::pin(replay::run(&client, &args)).await?),
         MirrorCommand::Rollback(args) => {
             pair::check_ordinary(&client, &args.name).await?;
             rollback::run(&client, wait_limit, args).await
@@ -205,8 +209,9 @@ async fn list(client: &Client) -> Result<Output, String> {
     ]);
     known.silent.iter().for_each(|why| output.failure(why));
     output.remarks.notes.extend(known.offline().filter(|_| !names.is_empty()));
+    let status = pair::status(client).await.unwrap_or_default();
     for name in names {
-        let summary = known.summary(&name, &settings_of(client, &name).await?);
+        let summary = known.summary(&name, &settings_of(client, &name).await?).in_pair(&name, &status);
         output.row(vec![
             name.into(),
             summary.source.into(),
@@ -246,7 +251,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
             copy.state.as_str().into(),
             end.into(),
             lag.into(),
-            (copy.behind_ms.max(0) / 1000).into(),
+            (copy.behind_ms >= 0).then_some(copy.behind_ms / 1000).into(),
             Some(copy.obstacle.as_str()).filter(|why| !why.is_empty()).into(),
         ]);
     }
@@ -255,7 +260,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
         (None, _) | (_, 0) => None,
         (Some(left), rate) => Some((left - 1) / rate + 1),
     };
-    let facts = vec![
+    let mut facts = vec![
         ("source", set("bootstrap.servers")),
         ("topics", set("topics")),
         ("paused", (set("paused") == *"true").into()),
@@ -264,6 +269,14 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
         ("records_per_second", records_per_second.into()),
         ("eta_seconds", eta_seconds.into()),
     ];
+    if let Some(pair) = pair::of_mirror(client, name).await? {
+        let loss_ms = known.possible_loss_ms(name).filter(|_| pair.phase.copies());
+        facts.extend([
+            ("role", pair.phase.name().into()),
+            ("promotion", pair.promotion.into()),
+            ("possible_loss_seconds", loss_ms.map(|ms| ms as f64 / 1e3).into()),
+        ]);
+    }
     let columns = ["topic", "partition", "leader", "state", "end", "lag", "behind_seconds", "obstacle"];
     let mut output = Output::about("partitions", facts, &columns);
     known.silent.iter().for_each(|why| output.failure(why));

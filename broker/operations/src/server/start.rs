@@ -135,6 +135,7 @@ impl BrokerServer {
             link_security: to_brokers,
             delivery_calls: Default::default(),
             service_calls: Default::default(),
+            has_delivery_tasks: Default::default(),
             endpoints: link.identity.endpoints.clone(),
             logs,
             groups,

@@ -10,13 +10,13 @@ use super::{MirrorContext, Offsets};
 use crate::coordinators::response_of;
 use crate::mirrors::error::SyncError;
 
-/// The group's local offsets for the same partitions.
+/// The group's local offsets for the same partitions, or for all.
 pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
-    requested: &Offsets,
+    requested: Option<&Offsets>,
 ) -> Result<Offsets, SyncError> {
-    let partitions = Some(requested.keys().cloned().collect());
+    let partitions = requested.map(|it| it.keys().cloned().collect());
     let fetch = Fetch { group: group.clone(), member: None, partitions, require_stable: false };
     let pending = context.groups.submit(group, |ticket| GroupOperation::Fetch(fetch, ticket));
     let fetched = response_of(pending).await.flatten();
@@ -52,6 +52,17 @@ pub(super) async fn store(
         Ok(response) => Err(SyncError::Commit(response)),
         Err(error) => Err(error.into()),
     }
+}
+
+pub(super) async fn delete(
+    context: &MirrorContext,
+    group: &Str,
+    partitions: Vec<TopicPartition>,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    context
+        .groups
+        .submit(group, |ticket| GroupOperation::DeleteOffsets { group: group.clone(), partitions, ticket })?
+        .await?
 }
 
 fn values(image: &Image, offsets: &Offsets, now_ms: i64) -> Vec<(TopicPartition, OffsetCommitValue)> {

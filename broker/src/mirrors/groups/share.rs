@@ -36,6 +36,31 @@ pub(super) async fn here(
     Ok(offsets)
 }
 
+pub(super) async fn all_here(context: &MirrorContext, group: &Str) -> Result<Offsets, SyncError> {
+    let ids = context
+        .groups
+        .submit_share(group, |ticket| ShareOperation::Partitions(group.clone(), ticket))?
+        .await?;
+    let image = context.metadata.applied();
+    let named = |id: &PartitionId| started((image.topics.by_id(id.topic_id)?.name.clone(), id.partition), 0);
+    let known: Offsets = ids.iter().filter_map(named).collect();
+    here(context, group, &known).await
+}
+
+pub(super) async fn delete(
+    context: &MirrorContext,
+    group: &Str,
+    partitions: &[TopicPartition],
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let image = context.metadata.applied();
+    let topics = partitions.iter().filter_map(|(topic, _)| image.topics.id(topic)).collect();
+    let deleted = context
+        .groups
+        .submit_share(group, |ticket| ShareOperation::DeleteOffsets(group.clone(), topics, ticket))?
+        .await?;
+    Ok(deleted.map_err(|refusal| refusal.code)?.into_values().collect())
+}
+
 /// Returns false if the group has members here.
 pub(super) async fn store(
     context: &MirrorContext,

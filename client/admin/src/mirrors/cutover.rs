@@ -26,7 +26,7 @@ use wire::client::NamedPartition;
 use super::groups;
 use super::transactions::{self, Producers};
 use super::{
-    Ends, all_known, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
+    Ends, all_known, fence, known, loss, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
@@ -75,6 +75,8 @@ struct Cutover<'a> {
     topics: BTreeSet<Str>,
     /// The state that the copied group offsets belong to. None if it is unknown.
     producers: Option<Producers>,
+    /// Whether the mirror has no other copies.
+    is_all: bool,
     notes: Vec<String>,
 }
 
@@ -108,6 +110,9 @@ pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Re
     let ends = cutover.end_transactions().await.map_err(|error| error.context(unfinished))?;
     set_topics(client, &cutover.topics, &[(TOPIC_MIRROR, None), (TOPIC_END, None)]).await?;
     let waited_ms = u64::try_from((clock.now() - begun).as_millis()).unwrap_or(u64::MAX);
+    if options.source.is_none() {
+        cutover.notes.push(loss::leave_source(client, &options.name, &cutover.topics, cutover.is_all).await);
+    }
     cutover
         .notes
         .push("these topics are now writable in this cluster: switch their clients to it".to_owned());
@@ -146,7 +151,11 @@ impl<'a> Cutover<'a> {
         };
         let partitions = known.partitions(&options.name, &options.topics)?;
         let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
-        Ok(Cutover { client, options, deadline, source, partitions, topics, producers: None, notes })
+        if source.is_none() {
+            notes = loss::of_partitions(client, &known, &options.name, &partitions).await;
+        }
+        let is_all = known.partitions(&options.name, &[])? == partitions;
+        Ok(Cutover { client, is_all, options, deadline, source, partitions, topics, producers: None, notes })
     }
 
     /// The result of a dry run, which waits for nothing.

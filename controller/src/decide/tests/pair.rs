@@ -10,7 +10,7 @@ use super::*;
 
 const FAIL_OVER: Step = Step::BeginPromotion { point_ms: None, cuts: false };
 
-fn state(world: &World) -> Pair {
+pub(super) fn state(world: &World) -> Pair {
     world.image.configs.pair().cloned().unwrap_or_default()
 }
 
@@ -30,7 +30,7 @@ fn attempt(world: &mut World, step: Step) -> Option<Failure> {
 }
 
 /// Sends each step twice, as after a lost response.
-fn take(world: &mut World, steps: &[Step]) {
+pub(super) fn take(world: &mut World, steps: &[Step]) {
     for step in steps {
         let change = change(world, step.clone());
         assert_eq!(send(world, &change), None);
@@ -39,13 +39,13 @@ fn take(world: &mut World, steps: &[Step]) {
     }
 }
 
-fn cluster(id: &str) -> World {
+pub(super) fn cluster(id: &str) -> World {
     let mut world = World::new().with_brokers(1);
     world.settings.cluster_id = id.into();
     world
 }
 
-fn creation(partner: &str, primary: Option<Pair>) -> Step {
+pub(super) fn creation(partner: &str, primary: Option<Pair>) -> Step {
     let settings = [("bootstrap.servers".to_owned(), "h:1".to_owned())].into();
     Step::Create(Creation { mirror: "m".into(), partner: partner.into(), primary, settings })
 }

@@ -3,7 +3,8 @@
 mod cutover;
 
 use admin::configs::{self, EntityKind};
-use admin::mirrors::{self, Copied, Known, Summary};
+use admin::mirrors::{self, Copied, Known, Summary, pair};
+use metadata::pair::Pair;
 use wire::client::NamedPartition;
 
 use crate::cells::{names, numbers, optional, partition_table};
@@ -38,9 +39,9 @@ async fn known(visit: &Visit) -> Result<Known, Problem> {
 fn state_badge(state: &str) -> Markup {
     let tone = match state {
         "" => return widgets::unknown(),
-        "copying" => Tone::Good,
+        "copying" | "primary" | "standby" => Tone::Good,
         "paused" | "waiting" => Tone::Warning,
-        "unreachable" | "diverged" => Tone::Bad,
+        "unreachable" | "diverged" | "deposed" => Tone::Bad,
         _ => Tone::Neutral,
     };
     widgets::badge(tone, state)
@@ -50,9 +51,12 @@ async fn list(visit: Visit) -> Outcome {
     type Row = (String, Summary);
     let all = configs::names(visit.client(), EntityKind::Mirror).await?;
     let known = if all.is_empty() { Known::default() } else { known(&visit).await? };
+    let status = pair::status(visit.client()).await.unwrap_or_default();
+    let is_paired = |name: &str| status.pair.as_ref().is_some_and(|pair| pair.mirror == name);
     let mut rows = Vec::new();
     for name in all {
         let summary = known.summary(&name, &mirrors::settings_of(visit.client(), &name).await?);
+        let summary = summary.in_pair(&name, &status);
         rows.push((name, summary));
     }
     let table = Table::new(&visit, "Mirrors", rows)
@@ -63,7 +67,7 @@ async fn list(visit: Visit) -> Outcome {
         .column(numbers("Partitions", format::count, |row: &Row| Some(row.1.partitions as i64)).secondary())
         .column(numbers("Behind", format::duration, |row: &Row| row.1.behind_ms))
         .column(Column::number("Actions", |row: &Row| {
-            widgets::button(url(&visit, "cutover", &row.0), "Cut over…")
+            html! { @if !is_paired(&row.0) { (widgets::button(url(&visit, "cutover", &row.0), "Cut over…")) } }
         }))
         .empty(widgets::sentence(
             "No mirrors. `weir mirror create` copies topics and groups from another cluster.",
@@ -79,6 +83,8 @@ struct Progress {
     is_partial: bool,
     /// Sentences about what the mirror does not copy.
     left_out: Vec<String>,
+    pair: Option<Pair>,
+    possible_loss_ms: Option<i64>,
 }
 
 impl Progress {
@@ -89,16 +95,29 @@ impl Progress {
             Ok::<_, String>(mirrors::ends(visit.client(), &known, name).await)
         });
         let ends = ends.await.unwrap_or_default();
-        let summary = known.summary(name, &settings);
+        let status = pair::status(visit.client()).await.unwrap_or_default();
+        let summary = known.summary(name, &settings).in_pair(name, &status);
+        let pair = status.pair.filter(|pair| pair.mirror == name);
+        let possible_loss_ms =
+            known.possible_loss_ms(name).filter(|_| pair.as_ref().is_some_and(|pair| pair.phase.copies()));
         let left_out =
             known.statuses.get(name).map(|statuses| mirrors::left_out(statuses)).unwrap_or_default();
         let is_partial = known.is_partial(name);
         let own = known.copies.into_iter().filter(|(_, copy)| *copy.mirror == *name);
         let copies = own.map(|(key, copy)| (key.clone(), (copy, ends.get(&key).copied()))).collect();
-        Ok(Progress { summary, copies, is_partial, left_out })
+        Ok(Progress { summary, copies, is_partial, left_out, pair, possible_loss_ms })
     }
 
     fn totals(&self) -> Markup {
+        if let Some(pair) = self.pair.as_ref().filter(|pair| pair.phase.is_primary()) {
+            return html! {
+                @if let Some(why) = &self.summary.obstacle { (widgets::note(Tone::Bad, widgets::sentence(why))) }
+                div.stats {
+                    @let partner = html! { "paired with cluster " (widgets::name(&pair.partner)) };
+                    (widgets::stat("State", state_badge(self.summary.state), partner))
+                }
+            };
+        }
         let Summary { state, source, topics, partitions, behind_ms, obstacle, .. } = &self.summary;
         let partitions = format!("{} partitions", format::count(*partitions));
         let sum = |sum: i64, copy: &Partition| Some(sum.saturating_add(remaining(copy)?));
@@ -109,7 +128,12 @@ impl Progress {
                 @let source = html! { "from " (widgets::name(source.as_deref().unwrap_or_default())) };
                 (widgets::stat("State", state_badge(state), source))
                 (widgets::stat("Left to copy", optional(left.map(format::count)), "messages, at the last contact"))
-                (widgets::stat("Behind", optional(behind_ms.map(format::duration)), "in the slowest partition"))
+                @if self.pair.is_some() {
+                    @let loss = self.possible_loss_ms.map(format::duration);
+                    (widgets::stat("Possible loss", optional(loss), "of messages, if the primary is lost now"))
+                } @else {
+                    (widgets::stat("Behind", optional(behind_ms.map(format::duration)), "in the slowest partition"))
+                }
                 (widgets::stat("Topics", format::count(*topics), partitions))
             }
             @if !self.left_out.is_empty() {
@@ -133,12 +157,12 @@ async fn show(visit: Visit) -> Outcome {
     let toggle = html! { (form::hidden("paused", !is_paused)) button { @if is_paused { "Resume" } @else { "Pause" } } };
     let actions = html! {
         (form::post(url(&visit, "pause", name), toggle))
-        @if !progress.copies.is_empty() { a.button.primary href=(url(&visit, "cutover", name)) { "Cut over…" } }
+        @if !progress.copies.is_empty() && progress.pair.is_none() { a.button.primary href=(url(&visit, "cutover", name)) { "Cut over…" } }
     };
     visit.page(name).crumb("Mirrors", visit.url("/mirrors")).actions(actions).refreshing().body(html! {
         (jobs::status(&visit, &cutover::subject(name)).unwrap_or_default())
         (progress.totals())
-        (partitions(&visit, progress.copies))
+        @if progress.pair.is_none() || !progress.copies.is_empty() { (partitions(&visit, progress.copies)) }
     })
 }
 
@@ -156,7 +180,9 @@ fn partitions(visit: &Visit, copies: Vec<Partition>) -> Markup {
         .column(Column::new("Progress", progress))
         .column(numbers("End offset", format::count, |(_, (_, end)): &Partition| *end))
         .column(numbers("Left to copy", format::count, remaining))
-        .column(numbers("Behind", format::duration, |(_, (copy, _)): &Partition| Some(copy.behind_ms.max(0))))
+        .column(numbers("Behind", format::duration, |(_, (copy, _)): &Partition| {
+            Some(copy.behind_ms).filter(|ms| *ms >= 0)
+        }))
         .empty("This mirror has no copies: no topic matches yet, or all were cut over.")
         .render()
 }

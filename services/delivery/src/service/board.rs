@@ -27,6 +27,8 @@ pub(super) struct Facts {
     /// Unfenced, and not shutting down.
     pub(super) brokers: BTreeSet<i32>,
     pub(super) runs_on_brokers: bool,
+    /// The cluster is not the primary of its pair, so no job runs.
+    pub(super) is_suspended: bool,
     pub(super) owner_memory_bytes: Option<u64>,
 }
 
@@ -44,6 +46,7 @@ pub(super) struct Board {
     workers: BTreeMap<u64, Member>,
     has_workers_since: Option<Instant>,
     is_settled: bool,
+    is_suspended: bool,
     places: Places,
     /// The memory that the placed jobs of each owner reserve.
     reserved_bytes: BTreeMap<String, u64>,
@@ -89,7 +92,7 @@ impl Board {
             let history = self.histories.entry(name.clone()).or_insert_with(|| History::new(now));
             history.set_interval(interval_of(delivery.value("interval")).unwrap_or_default());
             history.sample_rate(now);
-            for job in Job::all_of(delivery) {
+            for job in Job::all_of(delivery).into_iter().filter(|_| !facts.is_suspended) {
                 demands.push(Demand {
                     bytes: reserve_bytes(delivery, job.role),
                     job,
@@ -98,7 +101,15 @@ impl Board {
             }
         }
         self.owner_memory_bytes = facts.owner_memory_bytes;
+        self.is_suspended = facts.is_suspended;
         self.place(&demands);
+    }
+
+    /// Whether a worker runs a job, or may not have reported one yet.
+    pub(super) fn has_jobs(&self, facts: &Facts) -> bool {
+        let awaits_workers = !self.is_settled && (facts.runs_on_brokers || !self.workers.is_empty());
+        (awaits_workers && !facts.deliveries.is_empty())
+            || self.workers.values().any(|worker| !worker.reports.is_empty())
     }
 
     fn place(&mut self, demands: &[Demand<'_>]) {
@@ -198,6 +209,7 @@ impl Board {
         let report =
             worker.and_then(|it| it.reports.get(job)).filter(|report| report.version == delivery.version());
         let (state, error) = match (report, worker) {
+            _ if self.is_suspended => (State::Paused, None),
             (Some(report), _) => (report.state, report.error.clone()),
             (None, None) if self.is_settled => {
                 (State::Waiting, Some(self.explain_memory(delivery, job.role)))

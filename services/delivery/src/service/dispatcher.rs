@@ -114,6 +114,14 @@ impl Dispatcher {
         }
     }
 
+    /// Whether this dispatcher is active, and a task may run.
+    pub fn has_tasks(&self) -> bool {
+        let Ok(facts) = self.facts() else { return false };
+        let mut board = self.board.lock_anyway();
+        board.update(&facts, self.context.host.clock().now());
+        board.has_jobs(&facts)
+    }
+
     /// `is_inter_broker` describes the listener of the call.
     pub async fn call(&self, cx: &Context, is_inter_broker: bool, call: &[u8]) -> Bytes {
         self.serve(cx, is_inter_broker, call).await.unwrap_or_else(Refusal::encode)
@@ -169,6 +177,7 @@ impl Dispatcher {
             deliveries: Delivery::all(&image).map(|it| (it.name.to_string(), it)).collect(),
             brokers: live.iter().filter(|it| !it.in_controlled_shutdown).map(|it| it.id).collect(),
             runs_on_brokers: self.context.runs_on_brokers,
+            is_suspended: image.configs.pair().is_some_and(|pair| !pair.phase.runs_deliveries()),
             owner_memory_bytes: self.context.owner_memory_bytes,
         })
     }
@@ -378,8 +387,10 @@ impl Dispatcher {
     fn orders(&self, facts: &Facts, jobs: Vec<Job>) -> Orders {
         let mut roles: BTreeMap<String, Vec<Role>> = BTreeMap::new();
         jobs.into_iter().for_each(|job| roles.entry(job.delivery).or_default().push(job.role));
+        let failover =
+            (self.context.image)().configs.pair().map_or(0, |pair| pair.failover_epoch.unsigned_abs());
         let stored = |(name, roles): (String, _)| {
-            Some((Stored::new(&name, &facts.deliveries.get(&name)?.values), roles))
+            Some((Stored { failover, ..Stored::new(&name, &facts.deliveries.get(&name)?.values) }, roles))
         };
         let mut trials = Vec::new();
         self.trials.send_if_modified(|open| {

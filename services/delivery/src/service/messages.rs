@@ -99,12 +99,15 @@ impl Job {
 pub(super) struct Stored {
     pub(super) name: String,
     pub(super) settings: BTreeMap<String, String>,
+    /// See `Task::failover`.
+    #[serde(default, skip_serializing_if = "admin::deliveries::is_default")]
+    pub(super) failover: u32,
 }
 
 impl Stored {
     pub(super) fn new(name: &str, values: &Values) -> Stored {
         let settings = values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        Stored { name: name.to_owned(), settings }
+        Stored { name: name.to_owned(), settings, failover: 0 }
     }
 
     /// Empty if it is not set.

@@ -94,6 +94,9 @@ pub(super) struct Header {
     /// See `Batch::history`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) history: u64,
+    /// See `Task::failover`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) failover: u32,
 }
 
 impl Header {

@@ -77,7 +77,7 @@ pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Outpu
     if let Some(note) = transactional_producers(client, &source).await {
         output.note(note);
     }
-    for note in left_out(client, &source, &mirror, &wanted).await? {
+    for note in left_out(client, &source, &mirror, &wanted, args.standby).await? {
         output.note(note);
     }
     Ok(output)
@@ -190,8 +190,14 @@ async fn left_out(
     source: &Client,
     mirror: &Mirror,
     topics: &[&MetadataResponseTopic],
+    is_standby: bool,
 ) -> Result<Vec<String>, String> {
-    let mut notes = configs_left_out(client, source, topics).await?;
+    let mut notes = match is_standby {
+        true => {
+            vec!["after the creation, `weir mirror drill` compares the settings of both clusters".to_owned()]
+        }
+        false => configs_left_out(client, source, topics).await?,
+    };
     // The notes are omitted if the user lacks the permission to describe these.
     let acls =
         source.call(&all_entries()).await.map_or(0, |a| a.resources.iter().map(|r| r.acls.len()).sum());
@@ -204,7 +210,11 @@ async fn left_out(
             "{acls} ACLs and {quotas} quotas would be copied; use --set sync.acls=false and --set sync.client.quotas=false to skip them"
         ));
     }
-    if users > 0 {
+    if users > 0 && is_standby {
+        notes.push(format!(
+            "{users} users would be copied, if the link has TLS and its user has CLUSTER_ACTION"
+        ));
+    } else if users > 0 {
         notes.push(format!(
             "the passwords of {users} users cannot be copied; create the users with `weir user set`"
         ));
@@ -213,7 +223,9 @@ async fn left_out(
     let (copied, others): (Vec<_>, Vec<_>) =
         groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_positions);
     notes.push(format!("{} groups would be copied with their offsets", copied.len()));
-    notes.extend(groups::settings::missing_here(client, source, &copied).await);
+    if !is_standby {
+        notes.extend(groups::settings::missing_here(client, source, &copied).await);
+    }
     let by_protocol = admin::by_key(others.iter().map(|group| (group.protocol(), &group.name)));
     notes.extend(by_protocol.into_iter().map(|(protocol, names)| {
         format!("{} groups with protocol {protocol} would not be copied, e.g. {}", names.len(), names[0])

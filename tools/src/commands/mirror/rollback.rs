@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR, TOPIC_SOURCE_ID};
-use protocol::Str;
+use protocol::{Str, Uuid};
 use wire::client::NamedPartition;
 
 use super::carry::Carrier;
@@ -55,11 +55,19 @@ pub(super) async fn run(
         return Err(format!("mirror {0} is paused: run `weir mirror resume {0}` first", args.name));
     }
     let source = connect_source(client, &args.from).await?;
-    let partitions = cut_over(client, &mirror, &args.topics).await?;
+    let mut partitions = cut_over(client, &mirror, &args.topics).await?;
+    let skipped = skip_missing(client, &source, &mut partitions).await?;
+    if partitions.is_empty() || !args.topics.is_empty() && !skipped.is_empty() {
+        return Err(skipped.join("; "));
+    }
+    let with_notes = |mut output: Output| {
+        output.remarks.notes.extend(skipped);
+        output
+    };
     let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
     if client.is_dry_run {
         let there = offsets(&source, &partitions).await?;
-        return Ok(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO));
+        return Ok(with_notes(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO)));
     }
     // The rollback needs the write permission that the cutover denied.
     let fenced = fence::take_away(&source, &topics).await?;
@@ -67,7 +75,42 @@ pub(super) async fn run(
     if done.is_err() && !fenced.is_empty() {
         fence::put_up(&source, &fenced).await?;
     }
-    done
+    done.map(with_notes)
+}
+
+/// Removes the topics whose partitions the source lacks, and returns a note for each.
+async fn skip_missing(
+    client: &Client,
+    source: &Client,
+    partitions: &mut Vec<NamedPartition>,
+) -> Result<Vec<String>, String> {
+    let there = source.metadata(None).await?.topics;
+    let there: BTreeMap<_, _> =
+        there.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect();
+    let former_ids = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
+    let mut notes = BTreeMap::new();
+    for (name, index) in partitions.iter() {
+        let former_id =
+            former_ids.get(name).and_then(|id| id.parse::<Uuid>().ok()).filter(|id| !id.is_zero());
+        let why = match there.get(name) {
+            None => "the source has no such topic, or its user may not describe it",
+            Some(topic) if !topic.topic_id.is_zero() && former_id.is_some_and(|id| id != topic.topic_id) => {
+                "it was deleted and created again at the source"
+            }
+            Some(topic) if topic.partitions.len() <= *index as usize => {
+                "it has fewer partitions at the source; add them there, and run the command again"
+            }
+            Some(_) => continue,
+        };
+        notes.insert(name.clone(), why);
+    }
+    partitions.retain(|(name, _)| !notes.contains_key(name));
+    let note = |(name, why)| {
+        format!(
+            "topic {name} is not rolled back: {why}. It stays writable in this cluster; `weir mirror run` can copy it with new offsets"
+        )
+    };
+    Ok(notes.into_iter().map(note).collect())
 }
 
 async fn roll_back(

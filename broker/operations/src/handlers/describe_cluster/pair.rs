@@ -7,11 +7,15 @@ use metadata::Image;
 use metadata::features::WEIR_VERSION;
 use metadata::pair::Phase;
 use metadata::pair::calls::{self, Call, Failure, Reply, Report, Step};
+use metadata::pair::objects::calls::ObjectCall;
 use wire::{Context, Operation, Resource};
 
 use crate::server::BrokerServer;
 
 pub(super) async fn handle(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Bytes {
+    if let Some(call) = ObjectCall::decode(call) {
+        return Box::pin(broker.mirrors.serve_objects(&broker.mirror_context(), cx, call)).await;
+    }
     calls::encode_reply(&reply(broker, cx, call).await)
 }
 
@@ -30,7 +34,9 @@ async fn reply(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Reply {
             }
             report
         }
-        Call::Progress | Call::CatchUp | Call::AbortTransactions => progress(broker, &call).await?,
+        Call::Progress | Call::CatchUp | Call::AbortTransactions | Call::Cut(_) | Call::Compare => {
+            progress(broker, &call).await?
+        }
     };
     Ok(vec![report])
 }
@@ -46,7 +52,7 @@ fn authorize(broker: &BrokerServer, cx: &Context, call: &Call) -> Result<(), Fai
     let not_relayed = || Failure::Refused("this call cannot be passed to the partner".to_owned());
     match call {
         Call::Partner(inner) => match &**inner {
-            Call::Partner(_) => Err(not_relayed()),
+            Call::Partner(_) | Call::Cut(_) => Err(not_relayed()),
             Call::Change(change) if matches!(change.step, Step::Create(_)) => Err(not_relayed()),
             _ => authorize(broker, cx, inner),
         },
@@ -89,10 +95,16 @@ async fn progress(broker: &BrokerServer, call: &Call) -> Result<Report, Failure>
             let ids = broker.forget_transactional_ids().await.err().map(|why| why.to_string());
             freeze_copies(&context, pair, true).await.or(ids)
         }
-        Phase::Promoting => freeze_copies(&context, pair, false).await,
-        Phase::Rejoining => broker.rejoin_obstacle(),
+        Phase::Promoting => match call {
+            Call::Cut(cuts) => broker.cut_frozen_copies(cuts).await.err().map(|why| why.to_string()),
+            _ => freeze_copies(&context, pair, false).await,
+        },
+        Phase::Rejoining => broker.mirrors.rejoin_obstacle(pair),
         _ => None,
     };
+    if matches!(call, Call::Compare) {
+        report.notes = Box::pin(broker.mirrors.rejoin_preview(pair)).await;
+    }
     broker.mirrors.report_ends(&context, &image, pair, &mut report).await?;
     Ok(report)
 }

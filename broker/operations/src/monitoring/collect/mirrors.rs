@@ -1,40 +1,124 @@
-//! Mirror metrics: lag and stopped partitions.
+//! Mirror metrics: lag, possible loss, stopped partitions, and the state of a pair.
+
+use std::sync::Arc;
 
 use broker::metrics::exposition::Pages;
 use broker::metrics::names;
+use broker::mirrors::CopyProgress;
+use broker::partition::Partition;
+use host::Instant;
+use metadata::pair::Pair;
+use protocol::Str;
+use protocol::messages::describe_log_dirs_response::SourceStatus;
 
 use super::BrokerSources;
 
+/// A copy that this broker leads.
+struct LedCopy {
+    mirror: Str,
+    partition: Arc<Partition>,
+    progress: Option<CopyProgress>,
+    started: Instant,
+}
+
+impl LedCopy {
+    /// The progress, unless its lag of 0 is outdated.
+    fn with_lag(&self, now: Instant) -> Option<&CopyProgress> {
+        self.progress
+            .as_ref()
+            .filter(|it| it.source_end > self.partition.offsets().log_end || it.is_caught_up(now))
+    }
+
+    /// A copy that was never seen complete has been behind at least since its mirror started.
+    fn behind_seconds(&self, now: Instant) -> f64 {
+        let known = self.progress.as_ref().map(|it| it.behind_ms(now)).filter(|ms| *ms >= 0);
+        known.map_or(now.saturating_since(self.started).as_secs_f64(), |ms| ms as f64 / 1e3)
+    }
+}
+
+fn flag(is_set: bool) -> f64 {
+    f64::from(u8::from(is_set))
+}
+
 pub(super) fn write(sources: &BrokerSources, pages: &mut Pages) {
     let now = sources.logs.host.clock().now();
-    let source_statuses = sources.mirrors.source_statuses(now);
-    if source_statuses.is_empty() {
+    let statuses = sources.mirrors.source_statuses(now);
+    if statuses.is_empty() {
         return;
     }
+    let led = |partition: Arc<Partition>| {
+        let (mirror, _) = partition.led_copy()?;
+        let started = sources.mirrors.started(&mirror)?;
+        Some(LedCopy { mirror, progress: sources.mirrors.progress(partition.id), partition, started })
+    };
+    let copies: Vec<LedCopy> = sources.logs.replicas.all().into_iter().filter_map(led).collect();
+    write_copies(&copies, now, pages);
     pages.family(&names::MIRROR_UNREACHABLE);
-    for status in &source_statuses {
-        pages.sample(&[("mirror", &status.name)], f64::from(u8::from(!status.failure.is_empty())));
+    for status in &statuses {
+        pages.sample(&[("mirror", &status.name)], flag(!status.failure.is_empty()));
     }
-    let copies: Vec<_> = sources
-        .mirrors
-        .copies()
-        .into_iter()
-        .filter_map(|(mirror, id, progress)| Some((mirror, sources.logs.replicas.find(id)?, progress)))
-        .collect();
-    let families =
-        [&names::MIRROR_LAG, &names::MIRROR_LAG_BYTES, &names::MIRROR_BEHIND, &names::MIRROR_STOPPED];
-    for (at, name) in families.into_iter().enumerate() {
-        pages.family(name);
-        for (mirror, partition, progress) in &copies {
-            let value = match at {
-                0 | 1 if progress.source_end.0 < 0 => continue,
-                0 => (progress.source_end.0 - partition.offsets().log_end.0).max(0) as f64,
-                1 => progress.lag_bytes(partition.offsets().log_end),
-                2 => progress.behind_ms(now) as f64 / 1e3,
-                _ => f64::from(u8::from(progress.state.name() == "diverged")),
-            };
-            let index = partition.id.partition.to_string();
-            pages.sample(&[("mirror", mirror), ("topic", &partition.topic), ("partition", &index)], value);
+    pages.family(&names::MIRROR_INCOMPLETE);
+    for status in &statuses {
+        pages.sample(
+            &[("mirror", &status.name)],
+            flag(!status.refused.is_empty() || !status.access_obstacle.is_empty()),
+        );
+    }
+    let image = sources.logs.metadata.applied();
+    pages.family(&names::MIRROR_POSSIBLE_LOSS);
+    for status in &statuses {
+        let pair = image.configs.pair_of(&status.name);
+        if pair.is_none_or(|pair| !pair.phase.is_primary()) {
+            pages.sample(&[("mirror", &status.name)], possible_loss(status, pair, &copies, now));
         }
+    }
+    if let Some(pair) = image.configs.pair() {
+        write_pair(sources, pair, now, pages);
+    }
+}
+
+fn write_copies(copies: &[LedCopy], now: Instant, pages: &mut Pages) {
+    let mut family = |name, value: &dyn Fn(&LedCopy) -> Option<f64>| {
+        pages.family(name);
+        for copy in copies {
+            let Some(value) = value(copy) else { continue };
+            let index = copy.partition.id.partition.to_string();
+            pages.sample(
+                &[("mirror", &copy.mirror), ("topic", &copy.partition.topic), ("partition", &index)],
+                value,
+            );
+        }
+    };
+    let end = |copy: &LedCopy| copy.partition.offsets().log_end;
+    family(&names::MIRROR_LAG, &|it| Some((it.with_lag(now)?.source_end.0 - end(it).0).max(0) as f64));
+    family(&names::MIRROR_LAG_BYTES, &|it| Some(it.with_lag(now)?.lag_bytes(end(it))));
+    family(&names::MIRROR_BEHIND, &|it| Some(it.behind_seconds(now)));
+    family(&names::MIRROR_STOPPED, &|it| Some(flag(it.progress.as_ref()?.state.name() == "diverged")));
+}
+
+fn possible_loss(status: &SourceStatus, pair: Option<&Pair>, copies: &[LedCopy], now: Instant) -> f64 {
+    if pair.is_some_and(|pair| !pair.phase.copies() || !status.refused.is_empty()) {
+        return f64::INFINITY;
+    }
+    let losses = copies
+        .iter()
+        .filter(|copy| copy.mirror == status.name)
+        .map(|copy| copy.progress.as_ref()?.possible_loss_ms(now));
+    losses.map(|loss| loss.map_or(f64::INFINITY, |ms| ms as f64 / 1e3)).fold(0.0, f64::max)
+}
+
+fn write_pair(sources: &BrokerSources, pair: &Pair, now: Instant, pages: &mut Pages) {
+    let contact =
+        sources.mirrors.partner().map(|contact| contact.at).or(sources.mirrors.started(&pair.mirror));
+    pages.family(&names::PAIR_STATE);
+    pages.sample(&[("mirror", &pair.mirror), ("state", pair.phase.name())], 1.0);
+    let values = [
+        (&names::PAIR_PROMOTION, f64::from(pair.promotion)),
+        (&names::PAIR_UNCONFIRMED, flag(pair.is_unconfirmed)),
+        (&names::PAIR_SILENCE, contact.map_or(f64::INFINITY, |at| now.saturating_since(at).as_secs_f64())),
+    ];
+    for (name, value) in values {
+        pages.family(name);
+        pages.sample(&[("mirror", &pair.mirror)], value);
     }
 }

@@ -18,6 +18,7 @@ fn facts(settings: &[(&str, &str)]) -> Facts {
         deliveries: [("d".to_owned(), delivery)].into(),
         brokers: [1].into(),
         runs_on_brokers: false,
+        is_suspended: false,
         owner_memory_bytes: None,
     }
 }

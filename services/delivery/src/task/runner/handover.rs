@@ -82,6 +82,11 @@ impl Runner {
         let mut next = self.stored.clone();
         next.header.version = self.task.version;
         next.header.is_sealed = false;
+        if self.task.failover != 0 && self.task.failover != next.header.failover {
+            // The lost primary may have delivered further batches, and other records under the next offsets.
+            next.drop_plan(&self.task.kafka);
+            next.header.failover = self.task.failover;
+        }
         if next.header.mostly_rejected.is_some() {
             let letters =
                 Lanes::read(&self.task.kafka, &Input::letters(&self.task.definition), Scope::Overview).await;
@@ -130,6 +135,7 @@ impl Runner {
     async fn replace_lanes(&mut self, lanes: &Lanes, former: Vec<Progress>) -> Result<(), TaskError> {
         let mut all = self.without_offsets(lanes);
         all.header.history = self.stored.header.history;
+        all.header.failover = self.stored.header.failover;
         all.header.tables = self.stored.header.tables.clone();
         for Progress { header, offsets, stops, .. } in former {
             assert!(header.plan.is_none() && header.has_lanes_of(&self.stored.header));

@@ -111,7 +111,8 @@ impl Runner {
         let plan = Plan {
             delivery_id: Uuid(next.header.delivery_id),
             topic: self.tables.topic.clone(),
-            topic_id: Uuid(next.header.topic_id),
+            // Destinations identify a record by this id and its offset, which a fail-over uses again.
+            topic_id: Uuid(next.header.topic_id ^ u128::from(next.header.failover)),
             task: self.lane,
             number: next.header.number,
             offsets: next.ends.iter().map(|(index, end)| (*index, next.offsets[index]..*end)).collect(),

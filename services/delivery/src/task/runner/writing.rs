@@ -197,7 +197,12 @@ impl Runner {
             let errors =
                 if pending.failure(record).is_some() { &mut of_transform } else { &mut of_destination };
             errors.push((pending.original(record), reason));
-            let mut letter = Letter::new(&plan.topic, plan.topic_id, pending.original(record), reason);
+            let mut letter = Letter::new(
+                &plan.topic,
+                protocol::Uuid(next.header.topic_id),
+                pending.original(record),
+                reason,
+            );
             letter.rows = rows.as_ref();
             letters.push(letter);
         }

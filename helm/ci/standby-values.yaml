@@ -1,0 +1,1 @@
+standby: {secret: east, linkBack: true, settings: {partner.wait.ms: -1}}

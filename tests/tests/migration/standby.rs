@@ -1,0 +1,208 @@
+//! Tests what a standby gets besides records, and what a mirror reports about a possible loss.
+
+use serde_json::{Value, json};
+use tests::command::{Cli, weir_json};
+use tests::process::Node;
+use tests::secured::Secured;
+use tests::wait::{LONG_WAIT as WAIT, ensure};
+
+const SMALL: [&str; 5] = [
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+];
+const GRANT: &str = "--allow-principal User:ann --topic t --operation Read";
+
+struct Site {
+    node: Node,
+    cli: Cli,
+}
+
+impl Site {
+    fn run(&self, line: &str) -> String {
+        self.cli.run(line).out()
+    }
+
+    fn await_text(&self, line: &str, text: &str, is_shown: bool) {
+        WAIT.until(&format!("`{line}` shows {text}: {is_shown}"), || {
+            let output = self.cli.run(line);
+            ensure(
+                (output.out.contains(text) || output.err.contains(text)) == is_shown,
+                format!("{output:?}"),
+            )
+        });
+    }
+
+    fn await_ready(&self) {
+        WAIT.until("the drill passes", || {
+            let output = self.cli.run("mirror drill dr");
+            ensure(output.code == 0, format!("{output:?}"))
+        });
+    }
+}
+
+/// The second cluster mirrors the first, whose topic `t` has the numbers 0 to 9.
+fn mirrored(options: &str, settings: &[&str]) -> [Site; 2] {
+    let [east, west] = ["cluster.id=east", "cluster.id=west"].map(|id| {
+        let node = Node::cluster(1, &[&[id][..], &SMALL, settings].concat()).remove(0);
+        Site { cli: Cli(node.bootstrap()), node }
+    });
+    east.cli.create("t", 1);
+    east.cli.produce("t", 0..10);
+    east.run(&format!("acl add {GRANT}"));
+    let file = east.node.dir.path().join("link.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", east.cli.0)).unwrap();
+    west.run(&format!("mirror create dr {options} --from {}", file.display()));
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
+    west.await_text("acl list", "User:ann", true);
+    [east, west]
+}
+
+#[test]
+fn objects_and_offsets_follow_the_primary_in_both_directions() {
+    let [east, west] = mirrored("--standby", &[]);
+    let changes = [
+        ("quota set --user ann consumer_byte_rate=4321", "quota list", "4321"),
+        ("config set group g consumer.session.timeout.ms=54321", "config describe group g", "54321"),
+        (
+            "config set broker default log.retention.ms=987654321",
+            "config describe broker default",
+            "987654321",
+        ),
+        ("config set topic t segment.bytes=7654321", "config describe topic t", "7654321"),
+        ("group reset-offsets gone --topic t --to-offset 1 --execute", "group list", "gone"),
+    ];
+    for (change, ..) in changes {
+        east.run(change);
+    }
+    east.run("group reset-offsets g --topic t --to-offset 4 --execute");
+    east.run("consume t --share queue --from earliest -n 10");
+    for (_, list, text) in changes {
+        west.await_text(&format!("{list} -o json"), text, true);
+    }
+    west.cli.assert_fails(&format!("acl remove {GRANT}"), "only at the primary");
+    west.cli.assert_fails("topic delete t", "only at the primary");
+    west.cli.assert_fails("config delete topic t weir.mirror", "in a pair");
+    west.await_ready();
+
+    west.run("mirror switchover dr --execute");
+    assert_eq!(west.cli.rows("group describe queue", &["lag"]), json!([[0], [0]]));
+    west.run(&format!("acl remove {GRANT}"));
+    west.run("group delete gone");
+    west.run("group reset-offsets g --topic t --to-offset 2 --execute");
+    east.await_text("acl list", "User:ann", false);
+    east.await_text("group list", "gone", false);
+    east.cli.await_rows("group describe g", &["current_offset"], &json!([[2], [2]]));
+}
+
+#[test]
+fn a_deleted_topic_keeps_its_records_for_the_grace_period() {
+    let [east, west] = mirrored("--standby", &[]);
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.produce("t", 20..22);
+    west.await_text("mirror describe dr", "deleted and created again", true);
+    assert_eq!(west.cli.consume("t -f earliest -e").len(), 10);
+    assert_eq!(weir_json(&west.cli.0, "mirror describe dr")["possible_loss_seconds"], Value::Null);
+    west.run("config set mirror dr deleted.topics.grace.ms=0");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+}
+
+#[test]
+fn deliveries_run_only_in_the_primary_and_continue_after_each_promotion() {
+    let lake = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", lake.path().display());
+    let [east, mut west] = mirrored("--standby", &[&format!("weir.delivery.allowed.destinations={url}")]);
+    let await_files = |count: usize| {
+        WAIT.until("the records are delivered once", || {
+            let files = std::fs::read_dir(lake.path().join("out")).into_iter().flatten();
+            let texts = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok());
+            let found: usize = texts.map(|text| text.lines().count()).sum();
+            ensure(found == count, found)
+        })
+    };
+    east.run(&format!("delivery create d --topic t --to {url} --interval 1s --from earliest --set prefix=out/!{{timestamp:yyyy}}- --set compression=none"));
+    await_files(10);
+    west.cli.await_rows("delivery list", &["state"], &json!([["paused"]]));
+    west.run("mirror switchover dr --execute");
+    west.cli.produce("t", 10..20);
+    await_files(20);
+    east.cli.await_rows("group describe weir.delivery.d", &["current_offset"], &json!([[10], [10]]));
+
+    // The lost primary delivers offsets that the new one uses for other records.
+    east.run("mirror pause dr");
+    west.cli.produce("t", 20..30);
+    await_files(30);
+    west.node.kill();
+    east.run("mirror failover dr --execute");
+    east.cli.produce("t", 30..40);
+    await_files(40);
+}
+
+#[test]
+fn secrets_need_a_permission_and_tls() {
+    let [east, west] = ["cluster.id=east", "cluster.id=west"].map(|id| Secured::start(1, &[id, SMALL[0]]));
+    let run = |site: &Secured, line: &str| site.admin(&line.split(' ').collect::<Vec<_>>(), "");
+    let manual = include_str!("../../../docs/guides/standby-objects.md").replace('\'', "");
+    let grants: Vec<_> = manual.lines().filter(|it| it.starts_with("weir acl")).map(|it| &it[5..]).collect();
+    let (for_secrets, others) = grants.split_last().unwrap();
+    for grant in others {
+        run(&east, grant).out();
+    }
+    for user in ["link", "ann"] {
+        east.set_user(user, "a-long-secret");
+    }
+    let [from, back] = [&east, &west].map(|site| {
+        let file = site.dir.join(site.client_file("link", "SCRAM-SHA-512", "link", "a-long-secret"));
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, format!("{text}bootstrap.servers={}", site.nodes[0].bootstrap())).unwrap();
+        file.display().to_string()
+    });
+    west.set_user("link", "a-long-secret");
+    run(&west, &format!("mirror create dr --standby --from {from} --back {back}")).out();
+    let drill = run(&west, "mirror drill dr");
+    assert!(drill.code == 1 && drill.out.contains("grant User:link CLUSTER_ACTION"), "{drill:?}");
+    let ann = west.client_file("ann", "SCRAM-SHA-512", "ann", "a-long-secret");
+    let logs_in = || west.client(&ann, &["topic", "list"], "").code == 0;
+    assert!(!logs_in());
+    run(&east, for_secrets).out();
+    WAIT.until("the user is copied", logs_in);
+    WAIT.until("the drill passes", || {
+        let output = run(&west, "mirror drill dr");
+        ensure(output.code == 0, format!("{output:?}"))
+    });
+    assert!(west.client(&ann, &["mirror", "drill", "dr"], "").code != 0);
+
+    let [east, west] = mirrored("--standby", &[]);
+    tests::command::weir_with_input(&east.cli.0, "user set bob --password-file -", "a-long-secret").out();
+    west.await_text("mirror describe dr", "user bob is not copied: secrets need an encrypted link", true);
+    assert!(!west.run("user list").contains("bob"));
+}
+
+#[test]
+fn a_lost_source_counts_as_a_loss_and_restores_nothing_when_it_returns() {
+    let [mut east, west] = mirrored("--topics t", &[]);
+    east.node.kill();
+    WAIT.until("the mirror falls behind", || {
+        west.cli.rows("mirror list", &["behind_seconds"])[0][0].as_i64() > Some(1)
+    });
+    assert_eq!(weir_json(&west.cli.0, "mirror describe dr")["records_left"], Value::Null);
+    let cutover = west.cli.run("mirror cutover dr --source-is-lost");
+    assert!(cutover.code == 0 && cutover.err.contains("s may be lost"), "{cutover:?}");
+    assert_eq!(west.cli.rows("mirror list", &["state"]), json!([["paused"]]));
+}
+
+#[test]
+fn a_rollback_skips_a_topic_that_the_source_has_deleted() {
+    let [east, west] = mirrored("--topics t|gone", &[]);
+    east.cli.create("gone", 1);
+    let from = east.node.dir.path().join("link.properties").display().to_string();
+    west.run(&format!("mirror cutover dr --from {from} --still 1"));
+    east.run("topic delete gone");
+    west.cli.produce("t", 10..12);
+    let rollback = west.cli.run(&format!("mirror rollback dr --from {from}"));
+    assert!(rollback.code == 0 && rollback.err.contains("topic gone is not rolled back"), "{rollback:?}");
+    assert_eq!(east.cli.consume("t -f earliest -e").len(), 12);
+}
