@@ -51,7 +51,7 @@ pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use kubernetes::{AutoscaleArgs, PreStopArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorFailoverArgs,
-    MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorVerifyArgs,
+    MirrorReplayArgs, MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorVerifyArgs,
 };
 pub use partition::{
     DiscardDamagedArgs, ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand,

@@ -17,6 +17,7 @@ use self::side::Side;
 use crate::{AdminError, Client, ErrorKind};
 
 pub use creation::{Link, create, dissolve};
+pub(super) use failing_over::cut_copies;
 pub use failing_over::failover;
 pub use rejoining::rejoin;
 pub use switching::switchover;

@@ -18,6 +18,10 @@ pub enum Call {
     CatchUp,
     /// Aborts the open transactions of a cluster that is being promoted, and then reports like `Progress`.
     AbortTransactions,
+    /// Cuts copies whose ends a fail-over has saved, and then reports like `Progress`.
+    Cut(Vec<Cut>),
+    /// Like `Progress`, with notes on the records that a rejoin would save.
+    Compare,
     Change(Box<Change>),
     /// The broker passes the call to the other cluster, as the user of the mirror.
     Partner(Box<Call>),
@@ -34,8 +38,22 @@ impl Call {
 
     /// Whether every broker of a cluster must get the call. Otherwise any one responds for the cluster.
     pub fn is_for_all_brokers(&self) -> bool {
-        matches!(self, Call::Progress | Call::CatchUp | Call::AbortTransactions)
+        matches!(
+            self,
+            Call::Progress | Call::CatchUp | Call::AbortTransactions | Call::Cut(_) | Call::Compare
+        )
     }
+}
+
+/// Removes the offsets from `from` on, if the log ends at `end`.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Cut {
+    pub topic: String,
+    pub partition: i32,
+    pub from: i64,
+    pub end: i64,
+    /// The producer ids and epochs of removed commit markers that are written again.
+    pub commits: Vec<(i64, i16)>,
 }
 
 /// A request to the controller.

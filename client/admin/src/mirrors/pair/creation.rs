@@ -14,6 +14,9 @@ use crate::{AdminError, Client};
 const DEFAULTS: [(&str, &str); 4] =
     [("sync.acls", "true"), ("sync.client.quotas", "true"), ("groups.exclude", ""), ("topics.exclude", "")];
 
+/// Both clusters keep the saved records, whichever topics the user selects.
+const SAVED_TOPICS: &str = ",_weir_saved_[0-9]+";
+
 /// The mirror of a new pair. Not `Debug`, because its settings contain secrets.
 #[derive(Clone)]
 pub struct Link {
@@ -29,7 +32,10 @@ impl Link {
     fn creation(&self, own: &Report, other: &Report, primary: Option<Pair>) -> Change {
         let given = if primary.is_some() { &self.to_primary } else { &self.to_standby };
         let defaults = DEFAULTS.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let settings = defaults.chain(given.clone()).collect();
+        let mut settings: BTreeMap<String, String> = defaults.chain(given.clone()).collect();
+        if let Some(topics) = settings.get_mut("topics") {
+            topics.push_str(SAVED_TOPICS);
+        }
         let creation =
             Creation { mirror: self.name.clone(), partner: other.cluster.clone(), primary, settings };
         let step = Step::Create(creation);

@@ -3,7 +3,7 @@
 //! Its first step raises the promotion number and the leader epochs, so that the markers of the later steps already
 //! belong to the new history.
 
-use metadata::pair::calls::{Call, Step};
+use metadata::pair::calls::{Call, Cut, Step};
 use metadata::pair::{Pair, Phase};
 
 use super::progress::Progress;
@@ -43,7 +43,7 @@ pub async fn failover(
     }
     if !options.executes {
         let copies = progress.copies();
-        notes.extend(Box::pin(incomplete::settle(client, &own, &copies, own.cuts, false, &deadline)).await?);
+        notes.extend(Box::pin(incomplete::settle(client, &own, &copies, false, &deadline)).await?);
         return Ok(Outcome::changed(&own, notes));
     }
     let unfinished = |why: &str| format!("the fail-over is not finished; run the command again: {why}");
@@ -105,7 +105,7 @@ async fn begin(
     progress: &Progress,
     options: &Options,
 ) -> Result<Pair, AdminError> {
-    let point_ms = incomplete::point(here.client, &own.mirror, &progress.copies()).await?;
+    let point_ms = incomplete::point(here.client, &progress.copies(), options.whole_transactions).await?;
     if options.whole_transactions && point_ms.is_none() {
         let why =
             "this cluster was not promoted: it does not know a time at which all its copies were complete";
@@ -128,10 +128,20 @@ async fn finish(
 ) -> Result<Vec<String>, AdminError> {
     let obstacle = |it: &Progress| if force { it.obstacle.clone() } else { it.unfinished() };
     let copies = here.until(Call::Progress, own, deadline, obstacle).await?.copies();
-    let notes = incomplete::settle(here.client, own, &copies, own.cuts, true, deadline).await?;
+    let notes = incomplete::settle(here.client, own, &copies, true, deadline).await?;
     here.until(Call::AbortTransactions, own, deadline, obstacle).await?;
     streams::continue_after_loss(here.client).await?;
     let promoted = here.take(own, Step::Promote).await?;
     here.progress(&promoted, deadline).await?;
     Ok(notes)
+}
+
+/// Returns when all replicas have removed the ends of these copies.
+pub(in crate::mirrors) async fn cut_copies(
+    client: &Client,
+    own: &Pair,
+    cuts: Vec<Cut>,
+    deadline: &Deadline,
+) -> Result<(), AdminError> {
+    Side::own(client).until(Call::Cut(cuts), own, deadline, |it| it.obstacle.clone()).await.map(drop)
 }

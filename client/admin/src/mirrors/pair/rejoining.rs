@@ -6,7 +6,6 @@ use metadata::pair::{Pair, Phase};
 use super::progress::Progress;
 use super::side::Side;
 use super::{Options, Outcome, conflict};
-use crate::mirrors::saved;
 use crate::wait_limit::{Deadline, WaitLimit};
 use crate::{AdminError, Client};
 
@@ -34,8 +33,8 @@ pub async fn rejoin(
     if follower.phase == Phase::Standby && progress.obstacle.is_none() {
         return Ok(Outcome::unchanged(&primary, &format!("cluster {cluster} is the standby already")));
     }
-    let mut notes = progress.notes;
     if !options.executes {
+        let mut notes = side.until(Call::Compare, &follower, &deadline, |_| None).await?.notes;
         notes.push(format!(
             "cluster {cluster} would save the records that only it has, and become the standby"
         ));
@@ -43,13 +42,8 @@ pub async fn rejoin(
     }
     let unfinished = |why: &str| format!("the rejoin is not finished; run the command again: {why}");
     Box::pin(follow(side, &follower, &deadline)).await.map_err(|error| error.context(unfinished))?;
-    match is_primary_here {
-        true => notes.extend(Box::pin(saved::summary(client)).await?),
-        false => {
-            notes.push("run `weir mirror saved list` in the primary to see the saved records".to_owned())
-        }
-    }
-    Ok(Outcome::changed(&primary, notes))
+    let note = format!("`weir mirror replay {}` in the primary lists the saved records", options.name);
+    Ok(Outcome::changed(&primary, vec![note]))
 }
 
 async fn follow(side: Side<'_>, follower: &Pair, deadline: &Deadline) -> Result<(), AdminError> {
