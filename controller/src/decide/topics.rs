@@ -220,6 +220,8 @@ pub(super) fn new_partition(context: &Context<'_>, replicas: Vec<i32>) -> Result
         isr,
         leader,
         leader_recovery_state: LeaderRecoveryState::Recovered,
+        // The partner may have added the same partition under an earlier promotion.
+        leader_epoch: context.image.configs.pair().map_or(0, |pair| pair.epoch_floor),
         ..Partition::default()
     })
 }
