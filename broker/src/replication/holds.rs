@@ -17,6 +17,9 @@ use protocol::Str;
 use protocol::access::{Operation, Principal, Resource};
 use protocol::ids::{Offset, PartitionId};
 
+/// How long after its last change a restored delivery holds records without permissions.
+const ACL_WAIT_MS: u64 = 24 * 3_600_000;
+
 /// The committed offsets of a delivery.
 pub struct Delivered {
     pub version: u64,
@@ -43,7 +46,7 @@ struct State {
 }
 
 /// Whether the owner's permissions let a delivery keep the records of a topic.
-fn may_hold(image: &Image, authorizer: &Authorizer, delivery: &Delivery, topic: &str) -> bool {
+fn may_hold(image: &Image, authorizer: &Authorizer, delivery: &Delivery, topic: &str, now_ms: i64) -> bool {
     let Some(principal) = &Principal::parse(delivery.value(OWNER)) else { return false };
     let Ok(address) = delivery.value(OWNER_ADDRESS).parse() else { return false };
     let may = |operation: Operation, resource: Resource<'_>| {
@@ -52,6 +55,7 @@ fn may_hold(image: &Image, authorizer: &Authorizer, delivery: &Delivery, topic: 
     // A restore creates the ACLs last. Until then, the owner cannot even change the delivery.
     let awaits_acls = || {
         !delivery.value(RESTORED).is_empty()
+            && now_ms.max(0).unsigned_abs().saturating_sub(delivery.version()) < ACL_WAIT_MS
             && !may(Operation::AlterConfigs, Resource::group(&group_of(&delivery.name)))
     };
     may(Operation::Read, Resource::topic(topic)) || awaits_acls()
@@ -65,6 +69,7 @@ impl Holds {
         authorizer: Option<&Authorizer>,
         topic: &str,
         id: PartitionId,
+        now_ms: i64,
     ) -> Option<Offset> {
         let state = self.state(image);
         let of_delivery = |delivery: &Delivery| {
@@ -77,7 +82,9 @@ impl Holds {
         let readers = [topic, ""].into_iter().filter_map(|name| state.readers.get(name)).flatten();
         readers
             .filter(|it| it.selection.matches(topic))
-            .filter(|it| authorizer.is_none_or(|authorizer| may_hold(image, authorizer, &it.delivery, topic)))
+            .filter(|it| {
+                authorizer.is_none_or(|authorizer| may_hold(image, authorizer, &it.delivery, topic, now_ms))
+            })
             .map(|it| of_delivery(&it.delivery))
             .min()
     }
@@ -143,7 +150,7 @@ mod tests {
 
     fn first(holds: &Holds, image: &Image, topic_id: u128, partition: i32) -> Option<i64> {
         let id = PartitionId { topic_id: Uuid(topic_id), partition };
-        holds.first_undelivered(image, None, "t", id).map(|offset| offset.0)
+        holds.first_undelivered(image, None, "t", id, 0).map(|offset| offset.0)
     }
 
     #[test]
@@ -165,14 +172,19 @@ mod tests {
         let authorizer =
             Authorizer::Standard { super_users: vec!["User:a".into()], allow_if_no_entry: false };
         let is_held = |image: &Image, topic: &str| {
-            holds.first_undelivered(image, Some(&authorizer), topic, FIRST).is_some()
+            holds.first_undelivered(image, Some(&authorizer), topic, FIRST, 0).is_some()
         };
         let image =
             set(&Image::default(), "d", &[(TOPIC_PATTERN, "t.*"), (OWNER, "User:a"), (OWNER_ADDRESS, "::1")]);
         assert!(is_held(&image, "t1") && !is_held(&image, "u"));
         let denied = set(&image, "d", &[(OWNER, "User:b")]);
         assert!(!is_held(&denied, "t1"));
-        assert!(is_held(&set(&denied, "d", &[(RESTORED, "before its ACLs")]), "t1"));
+        let restored = set(&denied, "d", &[(RESTORED, "before its ACLs")]);
+        assert!(is_held(&restored, "t1"));
+        assert_eq!(
+            holds.first_undelivered(&restored, Some(&authorizer), "t1", FIRST, ACL_WAIT_MS as i64),
+            None
+        );
     }
 
     #[test]

@@ -41,8 +41,14 @@ impl LocalLogs {
     pub fn hold(&self, partition: &Partition) -> Option<Hold> {
         let image = self.metadata.current();
         let authorizer = self.metadata.authorizer().map(|it| &**it);
-        let from =
-            self.replicas.holds.first_undelivered(&image, authorizer, &partition.topic, partition.id)?;
+        let now_ms = self.expiry_time_ms();
+        let from = self.replicas.holds.first_undelivered(
+            &image,
+            authorizer,
+            &partition.topic,
+            partition.id,
+            now_ms,
+        )?;
         match self.configs(&image).value("weir.delivery.retention.hold.ms") {
             Value::Long(ms) if ms > 0 => Some(Hold { from, ms }),
             _ => None,

@@ -103,7 +103,7 @@ impl Changes {
     }
 
     pub fn change<'a>(&self, decoder: &'a dyn Decoder, record: &'a Record) -> Result<Change<'a>, RowError> {
-        self.read(decoder, record, &mut None)
+        self.read(decoder, record, &mut Position::default())
     }
 
     pub fn ordered<'a>(
@@ -113,7 +113,7 @@ impl Changes {
     ) -> Result<(Change<'a>, Position), RowError> {
         let partition = record.position_in_topic().0;
         let mut position = Position::new(partition, None, record.timestamp_ms);
-        let change = self.read(decoder, record, &mut position.order)?;
+        let change = self.read(decoder, record, &mut position)?;
         // The insert that follows has the same position, possibly in another partition, and must replace the move.
         if matches!(change, Change::Move { .. }) {
             position.order = position.order.map(|order| order.saturating_sub(1));
@@ -136,7 +136,7 @@ impl Changes {
         &self,
         decoder: &'a dyn Decoder,
         record: &'a Record,
-        order: &mut Option<i64>,
+        position: &mut Position,
     ) -> Result<Change<'a>, RowError> {
         let mut event = match decoder.value(record)? {
             Decoded::Row { row, columns } if self.mode == Mode::Append => {
@@ -146,9 +146,9 @@ impl Changes {
                 Event::new(self.mode, self.deleted_field.as_deref(), row, columns)?
             }
             Decoded::Tombstone => return self.tombstone(decoder, record),
-            Decoded::Filtered => return Ok(self.filtered(decoder, record, order).unwrap_or(Change::Skip)),
+            Decoded::Filtered => return Ok(self.filtered(decoder, record, position).unwrap_or(Change::Skip)),
         };
-        *order = self.order.of(&event)?;
+        self.order.locate(&event, position)?;
         self.null_arrays.handle(&mut event, |name| decoder.sql_type(record, name))?;
         let Event { operation, mut row, columns, mut unchanged, before, .. } = event;
         match (operation, self.truncates) {
@@ -189,14 +189,15 @@ impl Changes {
         &self,
         decoder: &'a dyn Decoder,
         record: &'a Record,
-        order: &mut Option<i64>,
+        position: &mut Position,
     ) -> Option<Change<'a>> {
         let new_key = record.header(NEW_KEY).filter(|_| self.tombstones == Handling::Apply);
         let header = new_key.or_else(|| record.header(OLD_KEY)).filter(|_| self.mode != Mode::Append)?;
         let event = self.unfiltered(decoder, record)?;
         let key = self.keys.of(decoder, record, &Row::new()).ok()?;
         let other = other_key(decoder, Some(header), &key)?;
-        *order = self.order.of(&event).ok().flatten();
+        // A dropped event is never rejected.
+        let _ = self.order.locate(&event, position);
         Some(if new_key.is_some() { Change::Move { from: key, to: other } } else { Change::Delete { key } })
     }
 

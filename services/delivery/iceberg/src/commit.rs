@@ -118,6 +118,9 @@ impl Table {
         branch.extend(own.map(|(name, value)| (name.to_owned(), value)));
         updates.push(branch.into());
         let is_committed = self.catalog.commit(&self.storage, base, &updates).await?;
+        if is_committed {
+            self.last_commit = Some(format!("snapshot {} of {}", new.id, base.location));
+        }
         if is_committed && !base.is_managed() {
             // After a failure, they are orphans.
             let _ = self.storage.bucket()?.delete(&merged_log_files).await;

@@ -283,6 +283,10 @@ impl Metadata {
             && self.guesses().columns == other.guesses().columns
     }
 
+    pub fn has_snapshot(&self) -> bool {
+        self.current().is_some()
+    }
+
     pub(crate) fn current(&self) -> Option<&Snapshot> {
         self.snapshots.iter().rfind(|it| Some(it.snapshot_id) == self.current_snapshot_id)
     }

@@ -25,6 +25,7 @@ pub struct Table {
     /// The catalog has rejected `remove-schemas`.
     pub(crate) keeps_schemas: bool,
     pub(crate) orphans_deleted_ms: Option<i64>,
+    pub(crate) last_commit: Option<String>,
 }
 
 pub(crate) fn unreadable(location: &str, why: impl std::fmt::Display) -> Error {
@@ -54,6 +55,7 @@ impl Table {
             change_log: ChangeLog::default(),
             keeps_schemas: false,
             orphans_deleted_ms: None,
+            last_commit: None,
         }
     }
 
@@ -142,6 +144,11 @@ impl Table {
             }
         }
         Ok(self.manifests.values().flatten().cloned().collect())
+    }
+
+    /// Names the last snapshot that this writer has committed, for users.
+    pub fn last_commit(&self) -> Option<&str> {
+        self.last_commit.as_deref()
     }
 
     /// The catalog's reason, if it has reported a conflict for the last commit.

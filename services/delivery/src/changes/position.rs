@@ -13,11 +13,13 @@ pub struct Position {
     pub timestamp_ms: i64,
     /// The change gives a row another key, which must be free. It is not stored.
     pub needs_free_key: bool,
+    /// The place of its transaction in the source's log, if `order` is not in the order of commits. It is not stored.
+    pub commit: Option<i64>,
 }
 
 impl Position {
     pub fn new(partition: i32, order: Option<i64>, timestamp_ms: i64) -> Position {
-        Position { partition, order, timestamp_ms, needs_free_key: false }
+        Position { partition, order, timestamp_ms, ..Position::default() }
     }
 
     /// `of_row` is the last change of a row that has the key. The later delete of that row would remove both.
@@ -51,6 +53,12 @@ impl Position {
     pub fn repeats(&self, stored: &Position) -> bool {
         self.order.zip(stored.order).is_some_and(|(own, other)| own < other)
     }
+
+    /// For a change with placeholders. If it is repeated, the row keeps newer values, which a repeated move must not
+    /// take to another key.
+    pub fn keeping(self, stored: Option<Position>) -> Position {
+        stored.filter(|it| self.repeats(it)).map_or(self, |it| Position { order: it.order, ..self })
+    }
 }
 
 /// Where `Position::order` comes from.
@@ -61,7 +69,15 @@ pub(super) enum Order {
 }
 
 impl Order {
-    pub(super) fn of(&self, event: &Event<'_>) -> Result<Option<i64>, RowError> {
+    pub(super) fn locate(&self, event: &Event<'_>, position: &mut Position) -> Result<(), RowError> {
+        position.order = self.of(event)?;
+        if matches!(self, Order::Source) && position.order.is_some() {
+            position.commit = commit_position(event);
+        }
+        Ok(())
+    }
+
+    fn of(&self, event: &Event<'_>) -> Result<Option<i64>, RowError> {
         let Order::Field(path) = self else { return Ok(source_position(event)) };
         let value = path.get(&event.row).or_else(|| path.get(&event.envelope));
         match value.and_then(number) {
@@ -89,14 +105,36 @@ fn source_position(event: &Event<'_>) -> Option<i64> {
             let file = text(source, "file")?.rsplit_once('.')?.1.parse().ok()?;
             packed(&[(file, 24), (integer("pos")?, 38)])
         }
-        Some("sqlserver") => {
-            let mut parts = text(source, "change_lsn")?.split(':');
-            let mut next = || i64::from_str_radix(parts.next()?, 16).ok();
-            packed(&[(next()?, 24), (next()?, 27), (next()?, 11)])
-        }
+        Some("sqlserver") => sql_server_position(text(source, "change_lsn")?),
         Some("mongodb") => packed(&[(integer("ts_ms")? / 1000, 32), (integer("ord")?, 30)]),
         _ => integer("lsn").or_else(|| integer("scn")),
     }
+}
+
+/// Debezium sends transactions in the order of their commits, although their changes interleave in the log.
+fn commit_position(event: &Event<'_>) -> Option<i64> {
+    let Some(Value::Struct(source)) = field(&event.envelope, "source") else {
+        return previous_commit(
+            text(&event.row, "__sequence").or_else(|| text(&event.row, "__source_sequence"))?,
+        );
+    };
+    match text(source, "connector")? {
+        "postgresql" => previous_commit(text(source, "sequence")?),
+        "sqlserver" => sql_server_position(text(source, "commit_lsn")?),
+        "oracle" => number(field(source, "commit_scn")?),
+        _ => None,
+    }
+}
+
+/// The sequence is `["PREVIOUS COMMIT","CHANGE"]`. It starts with null until Debezium has seen a commit.
+fn previous_commit(sequence: &str) -> Option<i64> {
+    sequence.strip_prefix("[\"")?.split_once('"')?.0.parse().ok()
+}
+
+fn sql_server_position(lsn: &str) -> Option<i64> {
+    let mut parts = lsn.split(':');
+    let mut next = || i64::from_str_radix(parts.next()?, 16).ok();
+    packed(&[(next()?, 24), (next()?, 27), (next()?, 11)])
 }
 
 fn text<'r>(row: &'r Row<'_>, name: &str) -> Option<&'r str> {

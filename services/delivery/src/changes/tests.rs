@@ -335,6 +335,12 @@ async fn an_array_that_debezium_can_erase_needs_a_decision() {
         assert!(result(("null.arrays", "store"), "c", kind, json!(vec![1; 500])).await.starts_with("upsert"));
     }
     assert!(result(NEW, "c", "int32", json!(vec![1; 500])).await.starts_with("upsert"));
+    for jq in [".after |= {b: .a}", ".after |= del(.b)", "{op, after}"] {
+        assert!(
+            result(("jq", jq), "c", "double", json!(vec![1; 500])).await.contains("null.arrays=keep"),
+            "{jq}"
+        );
+    }
     let keep = ("null.arrays", "keep");
     assert_eq!(result(keep, "u", "double", json!(null)).await, r#"upsert {"key":"k"} a"#);
     for (setting, op, kind) in [(keep, "c", "double"), (keep, "u", "int32"), (NEW, "u", "double")] {

@@ -1,10 +1,10 @@
-//! Carries Debezium's placeholders and its field for deletes past the expression and the declared types.
+//! Carries Debezium's placeholders, its field for deletes and its `source` past the expression and the declared types.
 
 use rows::{ConnectType, RowError, Value};
 
 use super::connect::Envelope;
 use super::settings::Settings;
-use crate::changes::is_placeholder;
+use crate::changes::{Mode, is_placeholder};
 
 /// The fields of envelopes that contain rows.
 const ROWS: [&str; 3] = ["payload", "before", "after"];
@@ -13,6 +13,9 @@ const ROWS: [&str; 3] = ["payload", "before", "after"];
 pub(super) struct Markers<'a> {
     has_placeholders: bool,
     deleted: Option<(&'a str, Value<'a>)>,
+    /// The order and the checks of an event depend on it.
+    source: Option<Value<'a>>,
+    settings: &'a Settings,
 }
 
 impl<'a> Markers<'a> {
@@ -25,7 +28,10 @@ impl<'a> Markers<'a> {
             let flag = member(row?, name)?;
             is_unread(name).then(|| (name, flag.clone()))
         });
-        Markers { has_placeholders, deleted }
+        let may_lose_source = settings.mode == Mode::Debezium
+            && settings.expression.as_ref().is_some_and(|it| !it.only_filters());
+        let source = row.filter(|_| may_lose_source).and_then(|row| member(row, "source")).cloned();
+        Markers { has_placeholders, deleted, source, settings }
     }
 
     pub(super) fn apply_to(&self, output: &mut Value<'a>) -> Result<(), RowError> {
@@ -35,10 +41,17 @@ impl<'a> Markers<'a> {
                  the source".to_owned(),
             ));
         }
-        if let (Some((name, flag)), Value::Struct(row)) = (&self.deleted, output)
+        let Value::Struct(row) = output else { return Ok(()) };
+        if let Some((name, flag)) = &self.deleted
             && rows::field(row, name).is_none()
         {
             row.push(((*name).into(), flag.clone()));
+        }
+        if let Some(source) = &self.source
+            && self.settings.is_event(row)
+            && rows::field(row, "source").is_none()
+        {
+            row.push(("source".into(), source.clone()));
         }
         Ok(())
     }

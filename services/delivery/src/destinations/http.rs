@@ -35,6 +35,7 @@ settings! { SETTINGS;
     BODY_SUFFIX: Text = Text, "body.suffix", Output, "Replaces the text after the last record.";
     REJECT_STATUSES: Text = Text, "reject.statuses", Output,
         "The statuses that blame a record, or `none`. The default is `400,413,422`, and `413` for Firehose.";
+    SECRET_PATH: Text = Text, "secret.path", Credential, "The rest of the URL's path, if it contains a key.";
     ACCESS_KEY: Text = Text, "secret.access.key", Credential, "For Firehose: the access key of the endpoint.";
     SOURCE_ARN: Text = Text, "source.arn", Output, "For Firehose: the ARN that the endpoint sees.";
     ATTRIBUTES: Pairs = Pairs, "attributes", Output, "For Firehose: the common attributes.";
@@ -78,6 +79,9 @@ pub fn open(
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
     let mut endpoint = Endpoint::open(url, options, context)?;
+    if let Some(path) = options.find(&SECRET_PATH)? {
+        endpoint.append_secret_path(&path, SECRET_PATH.name)?;
+    }
     let protocol = options.get(&PROTOCOL)?;
     let is_firehose = protocol == Protocol::Firehose;
     let is_raw = options.find(&IS_RAW)?.unwrap_or(is_firehose);

@@ -115,6 +115,10 @@ impl Destination for Iceberg {
         Box::pin(self.write_batch(batch))
     }
 
+    fn written_place(&self) -> Option<String> {
+        self.table.last_commit().map(str::to_owned)
+    }
+
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
         Box::pin(preview::forecast(&self.settings, &mut self.table, batch))
     }
@@ -207,10 +211,12 @@ impl Iceberg {
             None => match written::write(&target, &self.table, &self.early, &indexes).await? {
                 Outcome::Written(written) => written,
                 Outcome::NeedsRewrite(schema, guesses) => {
-                    tracing::info!(
-                        delivery = self.name,
-                        "rewriting an Iceberg table to change the type of a column"
-                    );
+                    if base.has_snapshot() {
+                        tracing::info!(
+                            delivery = self.name,
+                            "rewriting an Iceberg table to change the type of a column"
+                        );
+                    }
                     Box::pin(self.table.replace_columns(base, &schema, guesses)).await?;
                     return Ok(None);
                 }

@@ -67,7 +67,7 @@ impl Mark {
 
     pub(super) fn position(&self) -> Position {
         let Mark { partition, order, timestamp_ms, needs_free_key, .. } = *self;
-        Position { partition, order, timestamp_ms, needs_free_key }
+        Position { partition, order, timestamp_ms, needs_free_key, commit: None }
     }
 
     pub(super) fn to_json(self) -> String {
@@ -109,6 +109,12 @@ impl Mark {
     /// Whether the source is sending its changes again.
     pub(super) fn repeats(&self, stored: Option<Mark>) -> bool {
         stored.is_some_and(|it| it.history == self.history && self.position().repeats(&it.position()))
+    }
+
+    /// See `Position::keeping`.
+    pub(super) fn keeping(self, of_key: Option<Mark>) -> Mark {
+        let stored = of_key.filter(|it| it.history == self.history).map(|it| it.position());
+        Mark { order: self.position().keeping(stored).order, ..self }
     }
 
     /// See `Position::check_free_key`.

@@ -8,7 +8,7 @@ use super::ledger::{Input, Progress};
 use super::letters::RowSet;
 use super::staging::Staged;
 use crate::batch::{Decoder, Plan, Record, ends_without, share_thread};
-use crate::changes::{Change, Changes};
+use crate::changes::{Change, Changes, Position};
 use crate::function::transform::Verdict;
 
 /// The partition, the offset and the number in an aggregate.
@@ -18,15 +18,15 @@ fn place_of(record: &Record) -> Place {
     (record.partition, record.offset, record.part())
 }
 
-/// The greatest comes first. It has the order, the timestamp, whether it is not a move, and the partition.
-pub(super) type Rank = Reverse<(Option<i64>, i64, bool, i32)>;
+/// The greatest comes first. It has the commit, the order, the timestamp, whether it is not a move, and the partition.
+pub(super) type Rank = Reverse<(Option<i64>, Option<i64>, i64, bool, i32)>;
 
 pub(super) fn rank(changes: &Changes, decoder: &dyn Decoder, record: &Record) -> Rank {
     let ordered = changes.ordered(decoder, record).ok();
     // The two records of a changed key have the same position, and the second needs the first.
     let is_move = matches!(ordered, Some((Change::Move { .. }, _)));
-    let order = ordered.and_then(|(_, position)| position.order);
-    Reverse((order, record.timestamp_ms, !is_move, record.partition))
+    let Position { commit, order, .. } = ordered.map(|(_, position)| position).unwrap_or_default();
+    Reverse((commit.or(order), order, record.timestamp_ms, !is_move, record.partition))
 }
 
 struct Transformed {
@@ -161,6 +161,33 @@ mod tests {
         let mut pending = Pending::new(records.iter().map(record).collect(), [(0, 9), (1, 9), (2, 9)].into());
         pending.merge(&changes, &RecordDecoder::json()).await;
         pending.records.iter().map(|it| (it.partition, it.offset, 100 - it.timestamp_ms)).collect()
+    }
+
+    #[tokio::test]
+    async fn concurrent_transactions_merge_in_the_order_of_their_commits() {
+        let changes = Changes::new(&mut Options::new([("defaults", "0.3"), ("mode", "debezium")])).unwrap();
+        for connector in ["postgresql", "sqlserver", "oracle"] {
+            let record = |(partition, offset, commit, change): (i32, i64, i64, i64)| {
+                let source = serde_json::json!({
+                    "connector": connector, "lsn": change, "sequence": format!(r#"["{commit}","{change}"]"#),
+                    "change_lsn": format!("1:{change}:1"), "commit_lsn": format!("1:{commit}:1"),
+                    "commit_scn": commit.to_string(),
+                });
+                let value = format!(r#"{{"op":"d","source":{source}}}"#);
+                Record {
+                    partition,
+                    offset,
+                    key: Some("k".into()),
+                    value: Some(value.into()),
+                    ..Record::default()
+                }
+            };
+            let records = [(0, 0, 120, 60), (1, 0, 110, 100), (1, 1, 120, 50)].map(record);
+            let mut pending = Pending::new(records.into(), [(0, 9), (1, 9)].into());
+            pending.merge(&changes, &RecordDecoder::json()).await;
+            let partitions: Vec<_> = pending.records.iter().map(|it| it.partition).collect();
+            assert_eq!(partitions, [1, 1, 0], "{connector}");
+        }
     }
 
     #[tokio::test]

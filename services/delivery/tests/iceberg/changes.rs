@@ -199,3 +199,13 @@ fn a_new_table_does_not_depend_on_where_its_first_batch_ends() {
         }
     }
 }
+
+#[test]
+fn a_write_names_its_snapshot() {
+    simulate(1, |store, context| async move {
+        let mut destination = open(&[], &context);
+        destination.write(&one(0, json!({"id": 1}))).await.unwrap();
+        let start = format!("snapshot {} of ", metadata(&store).1["current-snapshot-id"]);
+        assert!(destination.written_place().unwrap().starts_with(&start));
+    });
+}

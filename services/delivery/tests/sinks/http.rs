@@ -220,6 +220,20 @@ async fn a_secret_query_is_sent_and_appears_in_no_error() {
 }
 
 #[tokio::test]
+async fn a_secret_path_stays_below_the_url_and_appears_in_no_error() {
+    let (url, _) = mock(|target, _| (401, format!("denied: {target}"))).await;
+    let url = format!("{url}/in?v=1");
+    let mut webhook = open(http::open, &url, &[("secret.path", "/T1/s3cret\n")], &local());
+    let error = webhook.write(&batch_of(0, 0, &["{}"])).await.unwrap_err().to_string();
+    assert!(error.contains("denied: /in/[hidden]?v=1"), "{error}");
+    for path in ["../s3cret", "%2e%2e/s3cret", "a?s3cret", "a#s3cret", "a s3cret"] {
+        let mut options = Options::new([("secret.path", path)]);
+        let error = http::open(&url, &mut options, &local()).err().unwrap().to_string();
+        assert!(error.contains("secret.path") && !error.contains("s3cret"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn an_empty_post_has_a_length() {
     let (url, requests) = mock(|_, _| (400, r#"{"code":5}"#.into())).await;
     open(splunk::open, &url, &[("secret.token", "t"), ("acks", "false")], &local()).test().await.unwrap();

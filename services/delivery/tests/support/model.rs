@@ -59,7 +59,25 @@ impl History {
         (0..STEPS / 2).for_each(|_| history.change());
         history.records.sort_by_key(|record| -record.partition);
         (0..STEPS / 2).for_each(|_| history.change());
+        if features.partitions > 1 && features.debezium && features.moves && features.placeholders {
+            history.repeat_a_key_change();
+        }
         history
+    }
+
+    /// The source restarts after a new row has taken the former key of a moved one.
+    fn repeat_a_key_change(&mut self) {
+        self.step = STEPS + 1;
+        self.put(KEYS as i64, None);
+        let body = self.rows[&(KEYS as i64)].1.clone();
+        for _ in 0..2 {
+            self.step = STEPS + 2;
+            self.put(KEYS as i64, Some(body.clone()));
+            self.step += 1;
+            self.change_key(KEYS as i64, KEYS as i64 + 1, body.clone());
+            self.step += 1;
+            self.put(KEYS as i64, None);
+        }
     }
 
     pub(crate) fn settings(&self) -> Vec<(&'static str, &'static str)> {

@@ -66,7 +66,7 @@ fn output(node: &Node, input: &Type) -> Option<Type> {
         },
         Node::Update(nodes) => {
             let mut kind = input.clone();
-            forget(&nodes[0], &mut kind)?;
+            update(&nodes[0], &nodes[1], &mut kind).or_else(|| forget(&nodes[0], &mut kind))?;
             Some(kind)
         }
         _ => None,
@@ -108,6 +108,20 @@ fn with_entries(mut columns: Vec<Column>, entries: &[Node], input: &Type) -> Opt
         columns.push(Column::new(name, kind));
     }
     (!columns.is_empty()).then_some(Type::Struct(columns))
+}
+
+/// Follows `path |= change`. None if the type of the result is unknown.
+fn update(path: &Node, change: &Node, kind: &mut Type) -> Option<()> {
+    let mut names = Vec::new();
+    leading_names(path, &mut names).then_some(())?;
+    let total = size(kind);
+    let field = names.iter().try_fold(kind, |kind, name| match kind {
+        Type::Struct(columns) => columns.iter_mut().find(|it| it.name == *name).map(|it| &mut it.kind),
+        _ => None,
+    })?;
+    let others = total - size(field);
+    *field = output(change, field).filter(|it| others + size(it) <= SIZE_MAX)?;
+    Some(())
 }
 
 /// Removes the fields that an assignment or `del` can change. None if nothing is known afterwards.

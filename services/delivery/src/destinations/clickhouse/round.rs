@@ -183,10 +183,14 @@ impl<'a> Round<'a> {
             _ => step.row.clone(),
         };
         let is_delete = step.operation == Operation::Delete;
+        let mark = match step.operation {
+            Operation::Update { .. } => step.mark.keeping(self.mark_of(&step.key)),
+            _ => step.mark,
+        };
         let latest = self.latest.entry(step.key.clone()).or_default();
         if version >= latest.version {
             let row = (!is_delete && self.sources.contains(&step.key)).then(|| row.clone());
-            *latest = Latest { version, mark: Some(step.mark), row };
+            *latest = Latest { version, mark: Some(mark), row };
         }
         let before_value = self.stored.format.before_value();
         let mut bytes = row.bytes;
@@ -198,7 +202,7 @@ impl<'a> Round<'a> {
         }
         if self.stored.has_positions {
             bytes.extend(before_value);
-            write_text(&step.mark.to_json(), &mut bytes);
+            write_text(&mark.to_json(), &mut bytes);
         }
         Ok(Some(bytes))
     }

@@ -50,6 +50,8 @@ settings! { SETTINGS;
 /// Below the five seconds after which many servers close an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const HEADERS_MAX: usize = 32;
+/// Hiding shorter segments of a secret path, such as `v1`, would garble messages.
+const KEY_SEGMENT_BYTES_MIN: usize = 8;
 /// These decide where a request goes, where it ends and what it means.
 const RESERVED_HEADERS: [&str; 10] = [
     "host",
@@ -211,6 +213,28 @@ impl Endpoint {
         let values = secret.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
         self.secrets.extend(values.filter(|value| !value.is_empty()).map(str::to_owned));
         self.query = Some(self.query.as_deref().into_iter().chain([secret]).collect::<Vec<_>>().join("&"));
+        Ok(())
+    }
+
+    /// For webhooks whose path is their key. `setting` names the source of the secret.
+    pub(crate) fn append_secret_path(&mut self, path: &str, setting: &str) -> Result<(), SettingError> {
+        let path = path.trim().trim_start_matches('/');
+        let url = format!("{}/{path}", self.url.trim_end_matches('/'));
+        // The list's own error would repeat the URL.
+        if path.is_empty()
+            || path.contains('?')
+            || url.parse::<Uri>().is_err()
+            || self.allowed.check(&url).is_err()
+        {
+            return Err(SettingError::invalid(
+                setting,
+                "must be a percent-encoded path that the operator allows",
+            ));
+        }
+        self.secrets.push(path.to_owned());
+        self.secrets
+            .extend(path.split('/').filter(|it| it.len() >= KEY_SEGMENT_BYTES_MIN).map(str::to_owned));
+        self.url = url;
         Ok(())
     }
 

@@ -135,7 +135,9 @@ impl<'a> History<'a> {
     }
 
     pub(super) fn put(&mut self, key: Key, position: Position, row: Draft) {
-        self.effects.changes.insert(key, change_at(position, false));
+        let has_placeholders = row.base == Source::Record(row.index) && !row.kept.is_empty();
+        let kept = if has_placeholders { self.last_change(key).map(position_of) } else { None };
+        self.effects.changes.insert(key, change_at(position.keeping(kept), false));
         self.rows.insert(key, row);
     }
 

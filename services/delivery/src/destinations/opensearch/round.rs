@@ -197,7 +197,11 @@ impl Store {
             round.cleanups.push(delete.of_record(step.record));
         }
         if let Some(entry) = entries.get_mut(&step.target).filter(|_| age == Age::Newer) {
-            entry.set(step.mark, version, routing);
+            let mark = match step.operation {
+                Operation::Update { .. } => step.mark.keeping(entry.mark),
+                _ => step.mark,
+            };
+            entry.set(mark, version, routing);
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ impl Known {
 
     /// Returns whether the step must be applied.
     fn admit(&mut self, step: &mut Step) -> bool {
-        let Step { position, offset, .. } = *step;
+        let Step { mut position, offset, .. } = *step;
         let key = step.keys.first().unwrap_or(&self.truncation).clone();
         let last = self.last(&key);
         if last.is_some_and(|it| !position.replaces(&it.position)) {
@@ -73,6 +73,7 @@ impl Known {
         let loses_order = position.order.is_none() && last.is_some_and(|it| it.position.order.is_some());
         match step.shape.action {
             Action::Update if was_deleted && is_repeated => return false,
+            Action::Update => position = position.keeping(last.map(|it| it.position)),
             // Debezium's tombstone follows its delete.
             Action::Delete if was_deleted && loses_order => return true,
             Action::Move => {
