@@ -90,6 +90,7 @@ mod tests {
             ("{'type':['null','string'],'examples':['EUR']}", "'EUR'"),
             ("{'pattern':'^[A-Z]{2}-[0-9]+$','minLength':6}", "'AA-111'"),
             ("{'items':{'type':'integer'},'minItems':3,'uniqueItems':true}", "[1,2,3]"),
+            ("{'items':{'enum':[7,8,'a']},'minItems':3,'uniqueItems':true}", "[7,8,'a']"),
             ("{'required':['n'],'properties':{'n':{'anyOf':[{'$ref':'#'},{'type':'null'}]}}}", "{'n':null}"),
         ] {
             assert_eq!(sample(Format::Json, text).as_deref(), Some(expected), "{text}");

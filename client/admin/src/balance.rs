@@ -21,7 +21,7 @@ use self::plan::{
     ReplicaState,
 };
 use crate::client::Client;
-use crate::cluster_state::ClusterState;
+use crate::cluster_state::{ClusterState, PartitionState};
 use crate::elections::{Election, request_elections};
 use crate::reassignments::Assignment;
 use crate::reassignments::log_dirs::Placed;
@@ -79,7 +79,7 @@ impl Balance {
     /// `leaving` lists the brokers to drain.
     pub async fn read(client: &Client, leaving: &[i32]) -> Result<Balance, AdminError> {
         let mut state = ClusterState::read(client, None, None).await?;
-        state.add_reassignments(client).await?;
+        state.add_moves(client).await?;
         let mut dirs = loads::read_dirs(client, &state).await;
         if let Some(error) = dirs.silent.pop() {
             return Err(error);
@@ -199,10 +199,14 @@ impl Balance {
         overfilled.map(|broker| broker.id)
     }
 
-    /// The moves of the proposal, and the running moves that it does not replace.
+    /// The moves of the proposal, and the running moves that it does not replace. Those of the balancer count only if
+    /// they empty a leaving broker.
     pub fn moves(&self, proposal: &Proposal) -> Assignment {
         let replaced: BTreeSet<&NamedPartition> = proposal.changed.iter().map(|(key, _)| key).collect();
-        let running = self.state.partitions.iter().filter(|p| p.is_moving() && !replaced.contains(&p.key()));
+        let is_awaited = |p: &PartitionState| {
+            p.is_moved_by_operator() || p.removing.iter().any(|id| self.leaving.contains(id))
+        };
+        let running = self.state.partitions.iter().filter(|p| is_awaited(p) && !replaced.contains(&p.key()));
         proposal.changed.iter().cloned().chain(running.map(|p| (p.key(), p.target_replicas()))).collect()
     }
 
@@ -223,7 +227,7 @@ impl Balance {
                 conflict(obstacle.to_string()).with_advice("; `weir cluster log-dirs` shows the free space"),
             ),
             (Cause::TooFewBrokers, Some(factor)) => Some(conflict(format!(
-                "{topic} cannot have {factor} replicas, because only {takers} broker(s) accept replicas"
+                "{topic} cannot have {factor} replicas, because only {takers} broker(s) can accept replicas"
             ))),
             (Cause::TooFewBrokers, None) => {
                 let replicas = self.state.partition(topic, *index)?.target_replicas().len();

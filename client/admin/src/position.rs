@@ -1,5 +1,6 @@
 //! Parses the positions in a log that users type, and finds their offsets.
 
+use std::ops::Range;
 use std::str::FromStr;
 
 use wire::client::NamedPartition;
@@ -11,6 +12,12 @@ use crate::{AdminError, Client, ErrorKind, Remarks, moment, pasted, units};
 
 /// A smaller number is never a time in milliseconds. This one is in 1973.
 pub const TIMESTAMP_MS_MIN: i64 = 100_000_000_000;
+/// What `date +%s` prints. As milliseconds, these are in 1970.
+pub const TIMESTAMPS_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// The values of the setting `from`, for messages.
+pub const STORED_FORMS: &str =
+    "earliest, latest or a time such as 2026-11-24T10:00:00Z, an offset, last:10, or group:NAME";
+const IN_SECONDS: &str = "the time is in 1970, because @ takes milliseconds and not seconds";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Position {
@@ -70,6 +77,59 @@ impl Position {
         }
     }
 
+    /// Parses only an offset and `last:COUNT`, as `stored` spells them.
+    pub fn by_offset(text: &str) -> Option<Position> {
+        let is_stored_form = text.trim_start_matches("last:").bytes().all(|byte| byte.is_ascii_digit());
+        Position::without_date(text).filter(|_| is_stored_form)
+    }
+
+    /// For an offset and `last:COUNT`, the nearest offset in a log with these bounds. Otherwise `first`.
+    pub fn between(&self, first: i64, end: i64) -> i64 {
+        match self {
+            Position::Offset(offset) => end.min(*offset).max(first),
+            Position::Last(count) => end.saturating_sub(*count).max(first),
+            _ => first,
+        }
+    }
+
+    /// A note for a valid position that is probably a mistake. `offsets` reports the failures of requests.
+    pub async fn warning(&self, client: &Client, partitions: &[NamedPartition]) -> Option<String> {
+        match self {
+            Position::Time(ms) if TIMESTAMPS_IN_SECONDS.contains(ms) => Some(IN_SECONDS.to_owned()),
+            Position::Time(ms) if *ms > client.host.clock().wall_ms() => {
+                Some("the time is in the future; a time without a zone is in UTC".to_owned())
+            }
+            Position::Offset(1..TIMESTAMP_MS_MIN) => self.absence(client, partitions).await,
+            Position::Group(name) => {
+                let known = Box::pin(committed(client, name)).await.ok()?;
+                let missing = partitions.iter().filter(|key| !known.contains_key(*key)).count();
+                (missing > 0).then(|| {
+                    format!("group {name} has no offset in {missing} of the partitions; there, the position is earliest")
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Why none of the partitions has this position. None if that is unknown.
+    pub async fn absence(&self, client: &Client, partitions: &[NamedPartition]) -> Option<String> {
+        match self {
+            Position::Offset(offset) => {
+                let end = Box::pin(at(client, partitions, LATEST)).await.ok()?.into_values().max()?;
+                (end < *offset)
+                    .then(|| format!("no partition has the offset {offset}; the highest end offset is {end}"))
+            }
+            Position::Group(name) => match Box::pin(committed(client, name)).await {
+                Ok(known) if partitions.is_empty() || partitions.iter().any(|it| known.contains_key(it)) => {
+                    None
+                }
+                Ok(_) => Some(format!("group {name} has no offsets of this topic")),
+                Err(error) => (error.kind() == ErrorKind::NotFound).then(|| error.to_string()),
+            },
+            _ => None,
+        }
+    }
+
     /// The timestamp for ListOffsets, if one request can find the position.
     pub fn timestamp(&self, now_ms: i64) -> Option<i64> {
         match self {
@@ -104,7 +164,7 @@ impl Position {
         for (key, end) in &mut ends {
             let Some(offset) = found.get(key).copied().filter(|offset| *offset >= 0) else { continue };
             *end = match self {
-                Position::Last(count) => offset.max(*end - count),
+                Position::Last(_) => self.between(offset, *end),
                 _ => offset.max(committed.get(key).copied().unwrap_or(0)),
             };
         }
@@ -124,26 +184,22 @@ async fn committed(client: &Client, name: &str) -> Result<Offsets, AdminError> {
     }
 }
 
-/// The setting `from` of a delivery or a function, as every release reads it.
+/// The setting `from` of a delivery or a function. Release 0.2 reads it too, unless it counts offsets.
 pub fn stored(text: &str, now_ms: i64) -> Result<String, AdminError> {
     let time = |ms: i64| jiff::Timestamp::from_millisecond(ms).map_or(format!("@{ms}"), |it| it.to_string());
-    let unusable = || {
-        let forms =
-            "earliest, latest or a time such as 2026-11-24T10:00:00Z, an age such as 1h, or group:NAME";
-        AdminError::new(ErrorKind::Invalid, format!("from is {text:?}, but must be {forms}"))
-    };
+    let invalid = |why: &str| AdminError::new(ErrorKind::Invalid, format!("from is {text:?}, but {why}"));
+    let unusable = || invalid(&format!("must be {STORED_FORMS}, or an age such as 1h"));
     Ok(match text.parse::<Position>().map_err(|_| unusable())? {
         Position::Earliest | Position::Offset(0) => "earliest".to_owned(),
         Position::Latest => "latest".to_owned(),
         Position::Group(_) => text.to_owned(),
+        Position::Time(ms) if TIMESTAMPS_IN_SECONDS.contains(&ms) => return Err(invalid(IN_SECONDS)),
         Position::Time(_) => pasted::name(text).to_owned(),
         Position::Offset(ms @ TIMESTAMP_MS_MIN..) => time(ms),
         Position::Ago(ms) => time(now_ms.saturating_sub(ms).max(0)),
-        Position::Offset(_) | Position::Last(_) | Position::MaxTimestamp => {
-            return Err(unusable().with_advice(
-                "; `weir group reset-offsets NAME --to POSITION` puts a group at any position",
-            ));
-        }
+        Position::Offset(offset) => offset.to_string(),
+        Position::Last(count) => format!("last:{count}"),
+        Position::MaxTimestamp => return Err(unusable()),
     })
 }
 
@@ -177,6 +233,7 @@ mod tests {
         assert_eq!(stored("beginning", 0).unwrap(), "earliest");
         assert_eq!(moment::time_ms(&stored("1s", 2500).unwrap()), Ok(1500));
         assert_eq!(moment::time_ms(&stored("1795514400000", 0).unwrap()), Ok(1_795_514_400_000));
-        assert!(stored("last:10", 0).is_err());
+        assert_eq!(stored("Last 10", 0).unwrap(), "last:10");
+        assert!(stored("@1795514400", 0).is_err());
     }
 }

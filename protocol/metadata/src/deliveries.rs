@@ -92,7 +92,7 @@ const OF_WEIR_VERSION_3: &str = "backup.output columns.fixed error.retry.time ev
     missing.fields names.ignore.case null.arrays null.structs nulls oauth.url on.reject order.check order.field overflow.column \
     pipeline positions.index positions.table reject.retry.time retry.after.max rounding routing.field schema.rewrite \
     schema.subject skip table.identifier.fields table.location table.properties tables.max topic.pattern truncates \
-    types.convert types.decode update write.mode";
+    transform.retry.time secret.path types.convert types.decode update write.mode";
 
 /// New values by name. None deletes a setting.
 pub type Changes = BTreeMap<Str, Option<Str>>;
@@ -271,6 +271,7 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
     }
     let is_new = |name: &str, value: &str| match name {
         PENDING => value == DISMISS,
+        "from" => value.starts_with("last:") || value.parse::<i64>().is_ok(),
         "jq" | "prefix.jq" => new_values::is_new_jq(value),
         "filter" => new_values::is_new_filter(value),
         "compression" | "format" => new_values::has_new_compression(values),
@@ -278,9 +279,9 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
         _ => OF_WEIR_VERSION_3.split(' ').any(|new| new == name),
     };
     let mut changed = values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
-    changed
-        .find(|(name, value)| is_new(name.as_str(), value.as_str()))
-        .map(|(name, value)| format!("{name}={value}"))
+    changed.find(|(name, value)| is_new(name.as_str(), value.as_str())).map(|(name, value)| {
+        if is_secret(name, value) { name.to_string() } else { format!("{name}={value}") }
+    })
 }
 
 fn check_version(name: &str, present: &Values, changes: &Changes) -> Result<(), String> {

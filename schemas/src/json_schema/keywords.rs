@@ -14,6 +14,7 @@ use crate::json::Value;
 /// Jackson's limit, and so that of Confluent's registry.
 const NUMBER_BYTES_MAX: usize = 1000;
 const SUMMARY_BYTES_MAX: usize = 200;
+const SAMPLES_MAX: usize = 16;
 /// A branch is compared with this many earlier ones to find a repetition.
 const BRANCHES_COMPARED_MAX: usize = 16;
 
@@ -268,8 +269,8 @@ impl<'a> Reader<'a, '_> {
                 let fits = values.summary.len() + json.len() <= SUMMARY_BYTES_MAX;
                 values.summary.extend([if index == 0 { "" } else { ", " }, if fits { &json } else { "..." }]);
             }
-            if index == 0 {
-                values.first = json;
+            if index == 0 || value.as_str().is_none() && values.samples.len() < SAMPLES_MAX {
+                values.samples.push(json);
             }
         }
         Ok(values)

@@ -207,8 +207,8 @@ pub(super) struct Values {
     pub(super) others: BTreeSet<Box<str>>,
     /// The first values as JSON, for messages.
     pub(super) summary: String,
-    /// The first value as JSON, for sample messages.
-    pub(super) first: String,
+    /// The first value and a few that are no strings, as JSON, for sample messages.
+    pub(super) samples: Vec<String>,
 }
 
 impl Values {

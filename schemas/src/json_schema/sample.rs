@@ -112,10 +112,14 @@ impl<'a> Sampler<'a> {
         let mut general = nodes.iter().filter_map(|node| node.general.as_deref());
         let constant = general.clone().find_map(|rules| rules.constant.as_ref());
         if let Some(values) = constant.or_else(|| general.find_map(|rules| rules.enumeration.as_ref())) {
-            let first = json::parse(&values.first, Comments::Rejected).ok()?;
-            let mut others = values.strings.iter().filter(|text| Some(&***text) != first.as_str());
-            let other = attempt.choice.checked_sub(1).and_then(|at| others.nth(at));
-            return Some(other.map_or(first, |text| Value::from(&**text)));
+            let sample = json::parse(
+                values.samples.get(attempt.choice).or(values.samples.first())?,
+                Comments::Rejected,
+            )
+            .ok()?;
+            let mut others = values.strings.iter().filter(|text| Some(&***text) != sample.as_str());
+            let other = attempt.choice.checked_sub(values.samples.len()).and_then(|at| others.nth(at));
+            return Some(other.map_or(sample, |text| Value::from(&**text)));
         }
         match pick(&types(nodes), attempt.choice - attempt.variant)? {
             Type::Null => Some(Value::Null),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::deliveries::operations::group_in;
+use admin::position::Position;
 use metadata::deliveries::{self, Selection, TASKS_MAX};
 use protocol::InternalTopic;
 use wire::client::{EARLIEST, LATEST};
@@ -24,8 +25,8 @@ settings! { SETTINGS;
          [several topics](../guides/delivery-topics.md).";
     TO: Text = Text, "to", Output, "The URL of the destination.";
     FROM: Text = Text, "from" = "latest", Operation,
-        "Where a new or reset delivery starts: `earliest`, `latest`, a time, or `group:NAME` for the offsets of a \
-         consumer group.";
+        "Where a new or reset delivery starts: `earliest`, `latest`, a time, an offset, `last:10`, or \
+         `group:NAME` for the offsets of a consumer group.";
     INTERVAL: Text = Text, "interval" = "60s", Operation, "How long a batch waits after its first record, from `1s` to `1h`.";
     BATCH_BYTES: Number = Number(1 << 10..=1 << 30), "batch.bytes" = "33554432", Operation,
         "The size at which a batch is written earlier.";
@@ -60,6 +61,8 @@ pub struct Definition {
     pub from: i64,
     /// The offsets of this group come before `from`.
     pub from_group: Option<String>,
+    /// An offset or `last:COUNT`. With it, `from` is `EARLIEST`.
+    pub from_offset: Option<Position>,
     pub interval: Duration,
     pub batch_bytes: usize,
     pub tasks: u32,
@@ -73,6 +76,10 @@ pub struct Definition {
     /// The settings that decide what a batch becomes, without secrets.
     output_settings: BTreeMap<String, String>,
 }
+
+const TABLE_KINDS: [&str; 4] = ["iceberg", "postgres", "redshift", "clickhouse"];
+/// They can have stored a part of a batch that has failed.
+const KINDS_WITH_PIECES: [&str; 2] = ["postgres", "clickhouse"];
 
 impl Definition {
     pub fn parse(name: &str, settings: &BTreeMap<String, String>) -> Result<Definition, SettingError> {
@@ -96,6 +103,7 @@ impl Definition {
             to,
             from: start_time(&from)?,
             from_group: group_in(&from).map(str::to_owned),
+            from_offset: Position::by_offset(&from),
             interval: interval_of(&options.get(&INTERVAL)?)?,
             batch_bytes: options.get(&BATCH_BYTES)? as usize,
             tasks: options.get(&TASKS)? as u32,
@@ -112,10 +120,10 @@ impl Definition {
             output_settings,
         };
         if definition.unpacking.is_on() {
-            definition.check_plain_appends(definition.unpacking.setting())?;
+            definition.check_appends(definition.unpacking.setting(), &TABLE_KINDS)?;
         }
         if definition.options.contains(RETRY_TIME.name) {
-            definition.check_plain_appends(RETRY_TIME.name)?;
+            definition.check_appends(RETRY_TIME.name, &KINDS_WITH_PIECES)?;
         }
         if definition.options.contains(BACKUP.name) {
             definition.check_no_stops(BACKUP.name)?;
@@ -123,12 +131,13 @@ impl Definition {
         Ok(definition)
     }
 
-    /// Tables and stopped partitions remember their progress, so no records may share an offset and no batch be left out.
-    fn check_plain_appends(&self, setting: &str) -> Result<(), SettingError> {
-        let is_table =
-            ["iceberg", "postgres", "redshift", "clickhouse"].iter().any(|kind| self.to.starts_with(kind));
-        if is_table || self.is_keyed() {
-            return Err(SettingError::conflict(format!("{setting} is not possible for tables and upserts")));
+    /// Tables and stopped partitions remember their progress, so no records may share an offset or be left out.
+    fn check_appends(&self, setting: &str, excluded: &[&str]) -> Result<(), SettingError> {
+        if excluded.iter().any(|kind| self.to.starts_with(kind)) || self.is_keyed() {
+            let kinds = excluded.join(", ");
+            return Err(SettingError::conflict(format!(
+                "{setting} is not possible for tables ({kinds}) and upserts"
+            )));
         }
         self.check_no_stops(setting)
     }
@@ -215,11 +224,15 @@ fn start_time(from: &str) -> Result<i64, SettingError> {
     match from {
         "latest" => Ok(LATEST),
         "earliest" => Ok(EARLIEST),
-        group if group_in(group).is_some() => Ok(EARLIEST),
+        _ if group_in(from).is_some() || Position::by_offset(from).is_some() => Ok(EARLIEST),
         time => {
             let time_ms = admin::moment::time_ms(time).ok().filter(|ms| *ms >= 0);
             time_ms.ok_or_else(|| {
-                SettingError::value(FROM.name, time, "be earliest, latest, a time or group:NAME")
+                SettingError::value(
+                    FROM.name,
+                    time,
+                    "be earliest, latest, a time, an offset, last:10 or group:NAME",
+                )
             })
         }
     }

@@ -99,6 +99,24 @@ fn files(path: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
+fn a_delivery_starts_at_an_offset_or_at_the_last_records() {
+    let rig = Rig::start();
+    rig.produce("{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n");
+    let create = format!("delivery create d {} --interval 1s", rig.to("d"));
+    rig.fails(&format!("{create} --from 4"), "the highest end offset is 3");
+    let created = rig.run(&format!("{create} --from last:1 --set jq="));
+    assert!(created.err.contains("their defaults apply: jq"), "{created:?}");
+    rig.wait_for("d", &[2]);
+    for mode in ["--dry-run", "--execute"] {
+        rig.fails(&format!("delivery reset d --from 4 {mode}"), "the highest end offset is 3");
+        rig.fails(&format!("delivery reset d --from group:typo {mode}"), "does not exist");
+    }
+    assert_eq!(rig.describe("d")["settings"]["from"], "last:1");
+    rig.run("delivery reset d --from 1 --execute").out();
+    rig.wait_for("d", &[1, 2, 2]);
+}
+
+#[test]
 fn a_delivery_is_created_paused_reset_and_deleted() {
     let rig = Rig::start();
     rig.produce("{\"n\":1}\n");

@@ -68,6 +68,8 @@ fn topics_groups_and_settings_are_unchanged() {
          configuration rollback => configuration history
          configuration delete c => configuration list
          controller delete 1
+         controller unregister 77
+         partition verify absent
          broker delete 1
          cluster features set share.version=0 => cluster features list
          storage format -t id --set log.dirs=new => storage describe --set log.dirs=new
@@ -189,4 +191,13 @@ fn credentials_are_unchanged_and_a_missing_permission_is_reported() {
          user delete ann => user list"
     );
     check(&admin, &lines);
+}
+
+#[test]
+fn a_dry_run_of_verify_reads_no_records() {
+    let node = Node::start(&[]);
+    run_beside(&node, "produce t -v 1").out();
+    let preview = run_beside(&node, "partition verify t --dry-run");
+    assert!(preview.err.contains("checked 0 bytes") && preview.out().contains("unchecked"));
+    assert!(run_beside(&node, "partition verify t").out().contains("intact"));
 }

@@ -15,6 +15,7 @@ fn a_position_selects_the_same_offset_in_every_command() {
         ("beginning", 0),
         ("last:9", 0),
         ("1h", 1),
+        ("-1h", 1),
         ("2001-01-01", 1),
         ("group:other", 2),
         ("3", 3),
@@ -53,4 +54,40 @@ fn settings_accept_units_and_a_mistake_changes_no_part_of_a_topic() {
     cli.run("quota create --user a producer_byte_rate=1KiB").out();
     cli.run("quota create --user b producer_byte_rate=5").out();
     cli.await_rows("quota describe --user a", &["value"], &json!([[1024]]));
+}
+
+#[test]
+fn a_position_that_is_probably_a_mistake_gets_a_note() {
+    let node = Node::start(&["offsets.topic.num.partitions=1", "log.retention.ms=-1"]);
+    let cli = Cli(node.bootstrap());
+    assert!(cli.run(r#"produce t -i json -v {"value":0,"timestamp":1795514400}"#).err.contains("in 1970"));
+    cli.run("topic create u").out();
+    cli.run("group reset-offsets other -t u --to 0 --execute").out();
+    for (position, note) in [
+        ("@1795514400", "not seconds"),
+        ("2999-01-01", "in the future"),
+        ("99", "the highest end offset is 1"),
+        ("group:other", "has no offset in 1 of the partitions"),
+    ] {
+        for line in [
+            "consume t -e --from",
+            "topic offsets t --at",
+            "group reset-offsets g -t t --to",
+            "topic delete-records t --dry-run --before",
+        ] {
+            let result = cli.run(&format!("{line} {position}"));
+            assert!(result.err.contains(note), "{line} {position}: {result:?}");
+        }
+    }
+}
+
+#[test]
+fn a_share_group_that_starts_beyond_the_end_reads_the_next_record() {
+    let node =
+        Node::start(&["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]);
+    let cli = Cli(node.bootstrap());
+    cli.run("produce t -v 0").out();
+    cli.run("consume t --share s --from 2 -n 0").out();
+    cli.run("produce t -v 1 -v 2").out();
+    assert_eq!(cli.consume("t --share s -n 1"), [1]);
 }

@@ -62,7 +62,8 @@ pub enum DeliveryCommand {
     Reset {
         /// Name of the delivery
         name: String,
-        /// New position: earliest, latest, an age (1h), a time (2026-11-24T10:00:00Z), or group:NAME
+        /// New position: earliest, latest, an offset, last:10, an age (1h), a time (2026-11-24T10:00:00Z), or
+        /// group:NAME
         #[arg(long, value_name = "POSITION")]
         from: String,
         /// Reset the delivery
@@ -159,8 +160,8 @@ pub struct DeliveryDefinitionArgs {
     /// How long a batch waits after its first record, from 1s to 1h. Default: 60s
     #[arg(long, value_name = "DURATION")]
     pub interval: Option<String>,
-    /// Where a new or reset delivery starts: earliest, latest, an age (1h), a time (2026-11-24T10:00:00Z), or
-    /// group:NAME for the offsets of a consumer group. Default: latest
+    /// Where a new or reset delivery starts: earliest, latest, an age (1h), a time (2026-11-24T10:00:00Z), an
+    /// offset, last:10, or group:NAME for the offsets of a consumer group. Default: latest
     #[arg(long, value_name = "POSITION")]
     pub from: Option<String>,
     /// A jq expression that filters and reshapes the values, or @FILE

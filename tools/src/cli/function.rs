@@ -40,7 +40,8 @@ pub struct FunctionRunArgs {
     /// Group whose members share the records. Default: the name of the function
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub group: Option<String>,
-    /// Where a group without offsets starts: earliest, latest, an age (1h), or a time (2026-11-24T10:00:00Z)
+    /// Where a group without offsets starts: earliest, latest, an offset, last:10, an age (1h), or a time
+    /// (2026-11-24T10:00:00Z)
     #[arg(long, value_name = "POSITION", default_value = "latest")]
     pub from: String,
     /// Most records in a batch, up to 10000. Default: 100

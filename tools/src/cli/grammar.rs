@@ -96,7 +96,13 @@ fn with_shared_spellings(mut command: Command) -> Command {
     }
     command
         .mut_args(|it| if it.get_long() == Some("topic") { it.short('t') } else { it })
+        .mut_args(|it| if is_position(&it) { it.allow_hyphen_values(true) } else { it })
         .mut_subcommands(with_shared_spellings)
+}
+
+/// An age may be written as `-1h`.
+fn is_position(argument: &Arg) -> bool {
+    argument.get_value_names().is_some_and(|names| names.iter().any(|name| name.as_str() == "POSITION"))
 }
 
 fn without_variables(command: Command) -> Command {

@@ -26,6 +26,7 @@ pub enum PartitionCommand {
     /// Move replicas to other brokers (a dry run without --execute)
     Reassign(ReassignArgs),
     /// Check and compare the stored records of every replica and the bucket, and repair damaged ones
+    #[command(arg = super::dry_run().help("Only list the replicas, and test that each can be checked"))]
     Verify(PartitionVerifyArgs),
     /// Give up damaged records that have no intact copy (a dry run without --execute)
     DiscardDamaged(DiscardDamagedArgs),

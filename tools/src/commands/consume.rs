@@ -23,6 +23,7 @@ use self::printer::Printer;
 use crate::cli::ConsumeArgs;
 use crate::commands::schema::connection::Settings;
 use crate::output::Format;
+use crate::progress::Progress;
 pub use template::Template;
 
 const GROUP_IS_AT_END: &str =
@@ -55,6 +56,9 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     }
     partitions.sort_unstable();
     partitions.dedup();
+    if let Some(warning) = args.from.warning(&client, &partitions).await {
+        Progress::new(client.host.clock(), "records", None).say(&format!("--from: {warning}"));
+    }
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
     match (&args.group, &args.share) {
         (Some(group), _) => {
@@ -91,7 +95,6 @@ async fn without_group(
     }
     let mut printer = Printer::new(&client.host, args, decoder, expected);
     let mut result = Ok(());
-    printer.note_future_start();
     while printer.left() > 0 && !consumer.is_all_paused() {
         // After an error, the other partitions are still printed.
         match consumer.poll().await.map_err(to_message)? {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::AdminError;
 use admin::client::{Client, check_code};
+use admin::configs::{EntityKind, alter_request};
 use admin::permissions::{self, Operation};
 use admin::quorum::{describe_quorum, metadata_log};
 use protocol::messages::add_raft_voter_request::Listener;
@@ -112,7 +113,21 @@ async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
     let response =
         change(client, &UnregisterControllerRequest { controller_id: id, ..Default::default() }).await?;
     check_code(&what, response.error_code, response.error_message.as_ref())?;
+    if client.is_dry_run && is_unknown_node(client, id).await? {
+        return Err(format!("{what}: it is not registered"));
+    }
     Ok(Output::single(&[("node", id.into()), ("unregistered", true.into())]))
+}
+
+/// No request lists the registered controllers, but the validation of an empty change of settings looks the node up.
+async fn is_unknown_node(client: &Client, id: i32) -> Result<bool, AdminError> {
+    let mut request = alter_request(EntityKind::Broker, [(Str::from(id.to_string()), Vec::new())]);
+    request.validate_only = true;
+    let results = client.call(&request).await?.responses;
+    // Kafka's brokers use the same error code for every id but their own.
+    Ok(results
+        .iter()
+        .any(|it| it.error_message.as_ref().is_some_and(|why| why.starts_with("No node with id"))))
 }
 
 fn parsed(directory_id: Option<String>) -> Result<Option<Uuid>, String> {

@@ -28,12 +28,8 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: DeliveryCommand
 async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) -> Result<Output, String> {
     let now_ms = client.host.clock().wall_ms();
     match command {
-        DeliveryCommand::Create(args) => {
-            define(client, limit, &args, &Change::Create(settings::read(&args, &[], now_ms)?)).await
-        }
-        DeliveryCommand::Apply(args) => {
-            define(client, limit, &args, &Change::Apply(settings::read(&args, &[], now_ms)?)).await
-        }
+        DeliveryCommand::Create(args) => define_whole(client, limit, &args, Change::Create).await,
+        DeliveryCommand::Apply(args) => define_whole(client, limit, &args, Change::Apply).await,
         DeliveryCommand::Alter { definition, unset, reset } => {
             alter(client, limit, &definition, &unset, reset).await
         }
@@ -88,6 +84,19 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
     }
 }
 
+async fn define_whole(
+    client: &Client,
+    limit: WaitLimit,
+    args: &DeliveryDefinitionArgs,
+    change: fn(deliveries::Changes) -> Change,
+) -> Result<Output, String> {
+    let changes = settings::read(args, &[], client.host.clock().wall_ms())?;
+    let empty = settings::note_of_empty(&changes, &[]);
+    let mut output = define(client, limit, args, &change(changes)).await?;
+    output.remarks.notes.extend(empty);
+    Ok(output)
+}
+
 async fn alter(
     client: &Client,
     limit: WaitLimit,
@@ -109,7 +118,9 @@ async fn alter(
     let moves_from = changes.get(FROM).is_some_and(|from| from.as_ref() != present.settings.get(FROM));
     let effect =
         changes.get(FROM).and_then(Option::as_deref).filter(|_| resets).map(operations::reset_effect);
+    let empty = settings::note_of_empty(&changes, unset);
     let mut output = define(client, limit, args, &Change::Alter { changes, resets }).await?;
+    output.remarks.notes.extend(empty);
     output.remarks.notes.extend(effect.and_then(Result::ok));
     if moves_from && !resets && !args.dry_run {
         output.note("the position has not changed: from applies only to a reset; see `weir delivery reset`");

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use admin::Client;
 use admin::configs::{self, EntityKind};
 use admin::groups::share_offsets;
+use admin::position::Position;
 use cloud::StoreSettings;
 use delivery::definition::Definition;
 use delivery::destination::{Context, StoreError};
@@ -170,7 +171,11 @@ async fn prepare(
     }
     // Only the first requests fail immediately if the cluster is down.
     let mut function = open(&client.reconnecting(), args, definition).map_err(with_option)?;
-    client.topics(&args.topics).await?;
+    let partitions = admin::offsets::partitions_of(&client.topics(&args.topics).await?);
+    let from: Position = args.from.parse()?;
+    if let Some(warning) = from.warning(client, &partitions).await {
+        tracing::warn!("--from: {warning}");
+    }
     if let Some(topic) =
         args.on_failure.as_deref().and_then(|url| url.strip_prefix("kafka://")).filter(|_| args.dry_run)
     {
@@ -195,8 +200,9 @@ async fn prepare_share_group(client: &Client, args: &FunctionRunArgs) -> Result<
             topic.partitions.iter().map(|it| (name.as_str().into(), it.partition_index)).collect();
         // If the group has read the topic, a partition without a start offset was added later.
         let is_new = known.keys().all(|(topic, _)| topic.as_str() != name);
-        let from = if is_new || args.from != "latest" { &args.from } else { "earliest" };
-        set_missing_starts(client, &from.parse()?, &group, &partitions).await?;
+        let from: Position = args.from.parse()?;
+        let from = if is_new || matches!(from, Position::Time(_)) { from } else { Position::Earliest };
+        set_missing_starts(client, &from, &group, &partitions).await?;
     }
     // The group's default would skip the first records of a topic that is created again.
     let change = [("share.auto.offset.reset", Some("earliest"))];

@@ -6,6 +6,7 @@
 use std::io::{BufRead, BufReader, ErrorKind, IsTerminal};
 
 use admin::Client;
+use admin::position::TIMESTAMPS_IN_SECONDS;
 use client::producer::NewRecord;
 use protocol::batch::RecordHeader;
 use tokio::sync::mpsc;
@@ -43,6 +44,7 @@ struct Pipeline<'a> {
     encoder: Encoder<'a>,
     writer: Writer<'a>,
     line_number: u64,
+    has_noted_seconds: bool,
     progress: Progress,
 }
 
@@ -56,6 +58,7 @@ pub async fn run(client: Client, registry: Settings, args: ProduceArgs) -> Resul
         encoder: Box::pin(Encoder::load(&client.host, &registry, &args)).await?,
         writer: Box::pin(Writer::connect(&client, &args)).await?,
         line_number: 0,
+        has_noted_seconds: false,
         progress: progress(&client),
     };
     if let Some(word) =
@@ -112,6 +115,14 @@ impl<'a> Pipeline<'a> {
             let Some(input) = objects.take(&mut line).map_err(|why| self.bad_line(&why))? else {
                 return Ok(count);
             };
+            if !self.has_noted_seconds
+                && input.timestamp_ms.is_some_and(|ms| TIMESTAMPS_IN_SECONDS.contains(&ms))
+            {
+                self.has_noted_seconds = true;
+                self.progress.say(
+                    "a timestamp is in 1970, so retention may delete its record; the unit is milliseconds",
+                );
+            }
             self.write(input, now_ms).await?;
             count += 1;
         }

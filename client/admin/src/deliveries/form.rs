@@ -1,5 +1,18 @@
 //! Describes the settings of each kind of destination, for a form. The crate `delivery` derives it from its tables.
 
+use crate::{AdminError, units};
+
+/// The settings that are durations, although their names have no unit.
+const DURATIONS: [&str; 7] = [
+    "interval",
+    "window",
+    "call.timeout",
+    "record.age.max",
+    "error.retry.time",
+    "reject.retry.time",
+    "retry.after.max",
+];
+
 #[derive(Clone, Copy, Debug)]
 pub struct DestinationKind {
     /// For links.
@@ -39,4 +52,14 @@ pub enum Input {
     Number(String),
     Duration(String),
     Choice(Vec<&'static str>),
+}
+
+/// Spells a duration or a size as the brokers of every release read it. They report an invalid duration.
+pub fn with_stored_unit(name: &str, value: &str) -> Result<String, AdminError> {
+    // Except in `interval`, brokers also read seconds without a unit, and milliseconds.
+    let is_stored_form = name != "interval" && value.trim_end_matches("ms").parse::<i64>().is_ok();
+    if DURATIONS.contains(&name.trim_start_matches("transform.")) && !is_stored_form {
+        return Ok(units::stored_duration(value).unwrap_or_else(|_| value.to_owned()));
+    }
+    units::setting(name, value)
 }

@@ -13,8 +13,9 @@ use metadata::deliveries::{
 use protocol::ErrorCode;
 
 use super::{Changes, Description, State, TaskDescription, Trial, store, try_out};
+use crate::position::{Position, STORED_FORMS};
 use crate::wait_limit::WaitLimit;
-use crate::{AdminError, Client, ErrorKind, groups, moment, transactions};
+use crate::{AdminError, Client, ErrorKind, groups, moment, offsets, transactions};
 
 pub const FROM: &str = "from";
 
@@ -134,12 +135,13 @@ pub fn reset_effect(from: &str) -> Result<String, AdminError> {
         _ if group_in(from).is_some() => Ok(format!(
             "Records after the group's offsets {REPEATED}. Undelivered records before them are skipped."
         )),
+        _ if Position::by_offset(from).is_some() => {
+            Ok(format!("Records from this offset on {REPEATED}. Undelivered records before it are skipped."))
+        }
         time if moment::time_ms(time).is_ok_and(|ms| ms >= 0) => {
             Ok(format!("Records since {time} {REPEATED}. Undelivered records before that time are skipped."))
         }
-        _ => Err(invalid(format!(
-            "from is {from:?}, but must be earliest, latest or a time such as 2026-11-24T10:00:00Z, or group:NAME"
-        ))),
+        _ => Err(invalid(format!("from is {from:?}, but must be {STORED_FORMS}"))),
     }
 }
 
@@ -187,9 +189,13 @@ async fn change_once(
     force: bool,
 ) -> Result<Stored, AdminError> {
     let before = find(client, name).await?;
-    let (version, changes) = (version_of(before.as_ref()), decide(name, before.as_ref(), change)?);
+    let version = version_of(before.as_ref());
+    let changes = decide(name, before.as_ref(), change)?;
     if changes.is_empty() {
         return Ok(Stored { before, ..Stored::default() });
+    }
+    if let (Change::Reset { from }, Some(present)) = (change, &before) {
+        Box::pin(check_start(client, present, from)).await?;
     }
     // The other changes must also work while the destination hangs or no worker runs.
     let Trial { destination_error, skipped_records, .. } = match change {
@@ -211,6 +217,19 @@ async fn change_once(
         _ => error,
     })?;
     Ok(Stored { before, is_changed: true, destination_error, skipped_records })
+}
+
+/// A stored reset cannot be cancelled, so a mistyped position would stop the delivery. What the user may not see, and
+/// the topics of a pattern, are left to the tasks.
+async fn check_start(client: &Client, present: &Description, from: &str) -> Result<(), AdminError> {
+    let Ok(position @ (Position::Offset(_) | Position::Group(_))) = from.parse::<Position>() else {
+        return Ok(());
+    };
+    let topics = match present.settings.get(TOPIC) {
+        Some(topic) => client.topics(std::slice::from_ref(topic)).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    position.absence(client, &offsets::partitions_of(&topics)).await.map_or(Ok(()), |why| Err(invalid(why)))
 }
 
 /// Returns the error, unless it says that the definition is no longer the one that was read.

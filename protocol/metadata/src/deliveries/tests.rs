@@ -137,6 +137,8 @@ fn new_defaults_and_formats_need_level_3() {
         "on.reject=stop",
         "column.types=a:json",
         "rounding=true",
+        "from=7",
+        "from=last:7",
         "table=!{field:a}",
         "defaults=0.3",
     ] {

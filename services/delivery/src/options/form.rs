@@ -125,7 +125,18 @@ fn fields_of(section: &'static Section) -> impl Iterator<Item = SettingField> {
 
 #[cfg(test)]
 mod tests {
+    use admin::deliveries::form::{Input, with_stored_unit};
+
     use super::*;
+
+    #[test]
+    fn every_duration_accepts_the_units_of_the_command() {
+        let durations =
+            SECTIONS.iter().flat_map(fields_of).filter(|it| matches!(it.input, Input::Duration(_)));
+        for name in durations.map(|it| it.name).chain(["transform.call.timeout".to_owned()]) {
+            assert_eq!(with_stored_unit(&name, "2 minutes").unwrap(), "120s", "{name}");
+        }
+    }
 
     #[test]
     fn the_forms_have_every_setting_and_their_usual_ones() {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use admin::position::Position;
 use client::consumer::{Connections, Positions};
-use wire::client::EARLIEST;
+use wire::client::{EARLIEST, LATEST};
 
 use super::TaskError;
 use super::journal::Journal;
@@ -31,8 +32,10 @@ pub async fn reset_at(
     check_topics(definition, &selected)?;
     let mut by_task: BTreeMap<u32, Vec<(Input, Positions)>> = BTreeMap::new();
     let mut letters = OutdatedLetters { kafka, definition, starts: BTreeMap::new() };
-    let is_new_history =
-        definition.is_keyed() && definition.from == EARLIEST && definition.from_group.is_none();
+    let is_new_history = definition.is_keyed()
+        && definition.from == EARLIEST
+        && definition.from_group.is_none()
+        && definition.from_offset.is_none();
     for (topic, offsets) in starts(kafka, definition, &selected).await? {
         let input = Input::records(definition, &topic);
         let Selected { id, partitions, .. } = selected[&topic];
@@ -93,6 +96,19 @@ pub(super) async fn starts(
     selected: &BTreeMap<String, Selected>,
 ) -> Result<BTreeMap<String, BTreeMap<i32, i64>>, TaskError> {
     let mut starts = offsets_of_topics(kafka, selected, of.from).await?;
+    if let Some(position) = &of.from_offset {
+        let ends = offsets_of_topics(kafka, selected, LATEST).await?;
+        if let Position::Offset(offset) = position
+            && let Some(end) = ends.values().flat_map(BTreeMap::values).max().filter(|end| *end < offset)
+        {
+            return Err(TaskError::Stopped(format!(
+                "from is {offset}, but the highest end offset is {end}; change from"
+            )));
+        }
+        for (topic, offsets) in &mut starts {
+            offsets.iter_mut().for_each(|(index, at)| *at = position.between(*at, ends[topic][index]));
+        }
+    }
     if let Some(group) = &of.from_group
         && !adopt_offsets(kafka, group, &mut starts).await?
     {

@@ -55,6 +55,15 @@ fn copies_with_an_output_work_against_kafka_2_1() {
 }
 
 #[test]
+fn a_function_starts_at_an_offset_or_at_the_last_records() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    rig.produce(0, &["a", "b", "c"]);
+    for options in ["--from 2", "--from last:1 --group g", "--from last:1 --share --group s"] {
+        assert_eq!(rig.run(options).await_seen(1), ["c"], "{options}");
+    }
+}
+
+#[test]
 fn latest_applies_only_once_and_never_to_an_added_partition() {
     for options in ["--from latest", "--from latest --share"] {
         let Some(rig) = Rig::start(&[]) else { return };

@@ -53,7 +53,7 @@ fn every_change_has_a_dry_run_that_excludes_execute() {
     for (name, command) in commands() {
         let reads =
             READING.split(' ').any(|word| word == command.get_name()) || name == "weir delivery import";
-        if reads || command.has_subcommands() {
+        if reads && name != "weir partition verify" || command.has_subcommands() {
             continue;
         }
         let dry_run = option(&command, "--dry-run").unwrap_or_else(|| panic!("`{name}` lacks --dry-run"));

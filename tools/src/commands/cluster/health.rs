@@ -125,8 +125,7 @@ async fn reported(client: &Client) -> Result<Vec<Check>, AdminError> {
     for (id, response) in responses.received {
         for problem in response.problems {
             let Some(check) = ProblemKind::from_code(problem.kind).and_then(check_of) else { continue };
-            let text = format!("{} on broker {id}: {}", problem.name, problem.detail);
-            by_check.entry(check).or_default().insert(text.trim_end_matches([':', ' ']).to_owned());
+            by_check.entry(check).or_default().insert(with_broker(id, &problem.name, &problem.detail));
         }
     }
     let silent = responses.silent.iter().map(ToString::to_string).collect();
@@ -135,6 +134,13 @@ async fn reported(client: &Client) -> Result<Vec<Check>, AdminError> {
     Ok(checks
         .filter_map(|((name, status, command), all)| Some((name, status.if_any(all, command)?)))
         .collect())
+}
+
+/// Some problems name their broker themselves.
+fn with_broker(id: i32, name: &str, detail: &str) -> String {
+    let place = format!(" on broker {id}");
+    let place = if name.ends_with(&place) || detail.contains(&format!("{place}:")) { "" } else { &place };
+    format!("{name}{place}: {detail}").trim_end_matches([':', ' ']).to_owned()
 }
 
 /// The name of the check, its status, and the command that helps. None if another check covers the problem.
@@ -167,4 +173,14 @@ async fn balancer(client: &Client) -> Result<Finding, AdminError> {
     let status = balancer::status(&client.with_timeout(client.timeout)).await?;
     let blocked = status.is_blocked().then(|| status.summary());
     Ok(Status::Warning.if_any(blocked, "cluster balancer").unwrap_or(Status::Ok.because(status.summary())))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_problem_names_its_broker_once() {
+        for name in ["/data", "/data on broker 1"] {
+            assert_eq!(super::with_broker(1, name, "full"), "/data on broker 1: full");
+        }
+    }
 }

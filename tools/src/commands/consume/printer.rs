@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use ::client::ClientError;
 use ::client::consumer::PartitionRecords;
-use admin::position::Position;
 use admin::streams::aggregate;
 use host::{Clock, Host, Instant};
 use protocol::batch::Record;
@@ -100,12 +99,6 @@ impl<'a> Printer<'a> {
     pub(super) fn note_if_empty(&mut self, reason: &str) {
         if self.left() > 0 && self.left == self.args.max.unwrap_or(u64::MAX) {
             self.progress.say(&format!("no records: {reason}"));
-        }
-    }
-
-    pub(super) fn note_future_start(&mut self) {
-        if matches!(self.args.from, Position::Time(ms) if ms > self.clock.wall_ms()) {
-            self.progress.say("the time of --from is in the future; a time without a zone is in UTC");
         }
     }
 

@@ -62,9 +62,13 @@ pub(crate) async fn set_missing_starts(
     let known = share_offsets::read(client, group).await?;
     let mut missing = partitions.to_vec();
     missing.retain(|partition| !known.contains_key(partition));
-    let starts = offsets_at(client, false, &missing, from).await?;
+    let mut starts = offsets_at(client, false, &missing, from).await?;
     if starts.is_empty() {
         return Ok(());
+    }
+    // A start beyond the end would skip the next records.
+    for (partition, end) in offsets::at(client, &missing, LATEST).await? {
+        starts.entry(partition).and_modify(|start| *start = end.min(*start));
     }
     let altered = share_offsets::alter(client, group, &starts).await;
     if altered.is_err() && describe(client, group).await?.is_none_or(|group| group.members.is_empty()) {

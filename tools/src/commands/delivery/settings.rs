@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use admin::deliveries::Changes;
+use admin::deliveries::form::with_stored_unit;
 use admin::deliveries::operations::{DEAD_LETTER_TOPIC, FROM, TASKS};
-use admin::{pasted, position, units};
+use admin::{pasted, position};
 use encoding_rs::{Encoding, UTF_8};
 use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC, TOPIC_PATTERN};
 use node::settings;
@@ -18,9 +19,6 @@ use crate::cli::DeliveryDefinitionArgs;
 use crate::user_files;
 
 const SECRET_BYTES_MAX: usize = 32 << 10;
-/// The settings that are durations, although their names have no unit.
-const DURATIONS: [&str; 6] =
-    ["interval", "window", "call.timeout", "record.age.max", "reject.retry.time", "retry.after.max"];
 /// These start with `@` in jq, and are no files.
 const JQ_FORMATS: [&str; 11] =
     ["text", "json", "html", "uri", "csv", "tsv", "sh", "base64", "base64d", "base32", "base32d"];
@@ -69,22 +67,17 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String], now_ms: i64)
         return Err(format!("{name} is not a setting; the cluster maintains it"));
     }
     for (name, value) in values.iter_mut().filter(|(_, value)| !value.is_empty()) {
-        *value = stored_form(name, value, now_ms)?;
+        *value = if name == FROM { position::stored(value, now_ms)? } else { with_stored_unit(name, value)? };
     }
     Ok(values.into_iter().map(|(name, value)| (name, Some(value).filter(|it| !it.is_empty()))).collect())
 }
 
-/// Spells a position, a duration or a size as the brokers of every release read it. They report an invalid duration.
-fn stored_form(name: &str, value: &str, now_ms: i64) -> Result<String, admin::AdminError> {
-    // Except in `interval`, brokers also read seconds without a unit, and milliseconds.
-    let is_stored_form = name != "interval" && value.trim_end_matches("ms").parse::<i64>().is_ok();
-    match name {
-        FROM => position::stored(value, now_ms),
-        _ if DURATIONS.contains(&name) && !is_stored_form => {
-            Ok(units::stored_duration(value).unwrap_or_else(|_| value.to_owned()))
-        }
-        _ => units::setting(name, value),
-    }
+/// An empty value usually comes from a missing file or an unset variable of the shell.
+pub(super) fn note_of_empty(changes: &Changes, unset: &[String]) -> Option<String> {
+    let empty = changes.iter().filter(|(name, value)| value.is_none() && !unset.contains(name));
+    let names: Vec<&str> = empty.map(|(name, _)| name.as_str()).collect();
+    (!names.is_empty())
+        .then(|| format!("these settings are empty, so their defaults apply: {}", names.join(", ")))
 }
 
 /// An empty expression would deliver the fields that the user wants to remove.

@@ -81,6 +81,7 @@ async fn one_group(
     if let Some(position) = &args.to {
         let partitions: Vec<_> = moves.keys().cloned().collect();
         let offsets = Box::pin(position.offsets(client, &partitions)).await?;
+        output.remarks.notes.extend(position.warning(client, &partitions).await);
         for (partition, moved) in &mut moves {
             moved.new = offsets[partition].min(moved.end).max(moved.begin);
         }

@@ -88,7 +88,12 @@ impl Replica<'_> {
 
     /// Checks the records up to the log end at the time of the first request.
     async fn verify(self) -> Verified {
-        let (mut verified, mut rest) = (Verified::default(), 0..i64::MAX);
+        if self.client.is_dry_run {
+            // A broker repairs the damage that it reads, so the range is empty.
+            return Verified { failure: self.send(VERIFY, 0..0).await.err(), ..Verified::default() };
+        }
+        let mut verified = Verified::default();
+        let mut rest = 0..i64::MAX;
         while !rest.is_empty() {
             match self.send(VERIFY, rest.clone()).await {
                 Ok(part) => {
@@ -145,6 +150,7 @@ impl Replica<'_> {
                 self.row(output, "unknown", None);
                 output.failure(why.clone());
             }
+            None if self.client.is_dry_run => self.row(output, "unchecked", None),
             None if verified.damage.is_empty() => self.row(output, "intact", None),
             None => {}
         }
@@ -168,9 +174,9 @@ fn is_damaged(range: &DamagedRange) -> bool {
 
 /// Runs one kind of comparison on those replicas that could be checked and are `wanted`.
 async fn compare_all(replicas: &mut [(Replica<'_>, Verified)], action: i8, wanted: impl Fn(i32) -> bool) {
-    let ready = replicas
-        .iter_mut()
-        .filter(|(replica, verified)| verified.failure.is_none() && wanted(replica.broker));
+    let ready = replicas.iter_mut().filter(|(replica, verified)| {
+        !replica.client.is_dry_run && verified.failure.is_none() && wanted(replica.broker)
+    });
     join_all(ready.map(|(replica, verified)| async move {
         verified.failure = replica.compare(action, verified).await.err();
     }))
@@ -203,7 +209,8 @@ fn report_failures(partition: &PartitionState, replicas: &[(Replica<'_>, Verifie
 }
 
 pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Result<Output, String> {
-    let (mut output, mut bytes) = (Output::new(&COLUMNS).with_optional(&["detail"]), 0_u64);
+    let mut output = Output::new(&COLUMNS).with_optional(&["detail"]);
+    let mut bytes = 0_u64;
     // By broker and reason: the first partition, and the number of all.
     let mut omissions = BTreeMap::<(i32, String), (&PartitionState, usize)>::new();
     let partitions = super::read(client, &args.topics, Detail::Metadata).await?.partitions;
@@ -243,7 +250,9 @@ pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Resul
 }
 
 pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Result<Output, String> {
-    let (mut output, mut damaged_before, mut damaged_after) = (Output::new(&COLUMNS), 0, 0);
+    let mut output = Output::new(&COLUMNS);
+    let mut damaged_before = 0;
+    let mut damaged_after = 0;
     let mut is_complete = true;
     let count = |verified: &Verified| verified.damage.iter().filter(|range| is_damaged(range)).count();
     let action = if args.force { DISCARD_FORCED } else { DISCARD };
@@ -261,7 +270,8 @@ pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Resul
             replica.report(&mut output, &verified);
         }
         let lost = super::lost_objects::discard(client, partition, args, &mut output).await;
-        (damaged_before, damaged_after) = (damaged_before + lost.before, damaged_after + lost.after);
+        damaged_before += lost.before;
+        damaged_after += lost.after;
         is_complete &= lost.is_complete;
     }
     output.note(match (damaged_before, damaged_after) {

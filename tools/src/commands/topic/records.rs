@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::client::{Client, check_code, to_message};
 use admin::configs::{Entity, EntityKind};
-use admin::offsets::{EARLIEST, LATEST, Offsets, at};
+use admin::offsets::{EARLIEST, LATEST, Offsets, at, partitions_of};
 use admin::ownership;
 use admin::position::Position;
 use admin::topics::delete_records_request;
@@ -39,9 +39,17 @@ pub(super) async fn delete(
         Position::Offset(offset) => all_at(*offset),
         position => Box::pin(position.offsets(client, &keys)).await?,
     };
-    if client.is_dry_run {
-        return preview(client, name, &starts).await;
-    }
+    let warning = before.warning(client, &keys).await;
+    let mut output = match client.is_dry_run {
+        true => preview(client, name, &starts).await?,
+        false => delete_before(client, name, &starts, force).await?,
+    };
+    output.remarks.notes.extend(warning);
+    Ok(output)
+}
+
+async fn delete_before(client: &Client, name: &str, starts: &Offsets, force: bool) -> Result<Output, String> {
+    let keys: Vec<NamedPartition> = starts.keys().cloned().collect();
     let mut responses: BTreeMap<NamedPartition, Result<i64, ClusterError>> = BTreeMap::new();
     let by_leader = client.cluster.by_leader(keys, false, &mut responses).await;
     let mut output = Output::new(&["topic", "partition", "log_start_offset"]);
@@ -91,14 +99,7 @@ pub(super) async fn offsets(
     names: &[String],
     at: Option<&Position>,
 ) -> Result<Output, String> {
-    let topics = client.topics(names).await?;
-    let keys: Vec<NamedPartition> = topics
-        .iter()
-        .flat_map(|t| {
-            let name = t.name.clone().unwrap_or_default();
-            t.partitions.iter().map(move |p| (name.clone(), p.partition_index))
-        })
-        .collect();
+    let keys = partitions_of(&client.topics(names).await?);
     let mut earliest = client.cluster.offsets_for(keys.clone(), EARLIEST).await;
     let mut latest = client.cluster.offsets_for(keys.clone(), LATEST).await;
     let mut there = match at.map(|position| (position, position.timestamp(client.host.clock().wall_ms()))) {
@@ -113,6 +114,9 @@ pub(super) async fn offsets(
     let mut columns = vec!["topic", "partition", "earliest", "latest", "offsets"];
     columns.extend(at.map(|_| "at"));
     let mut output = Output::new(&columns);
+    if let Some(position) = at {
+        output.remarks.notes.extend(position.warning(client, &keys).await);
+    }
     for key in keys {
         let mut take =
             |from: &mut BTreeMap<NamedPartition, Result<i64, ClusterError>>| match from.remove(&key) {

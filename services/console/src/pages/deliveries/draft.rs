@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::deliveries::form::{DestinationForm, DestinationKind, Input, SettingField};
+use admin::deliveries::form::{DestinationForm, DestinationKind, Input, SettingField, with_stored_unit};
 use admin::deliveries::operations::{Change, FROM};
 use admin::deliveries::{Changes, Description};
 use admin::position::{self, Position};
@@ -15,8 +15,7 @@ use metadata::deliveries::{OWNER, PAUSED, SECRET_PREFIX, SKIP, STATE, TOPIC, TOP
 use crate::pages::messages::parse_time;
 use crate::prelude::*;
 
-pub(super) const POSITION_HINT: &str =
-    "`earliest`, `latest`, an age such as `1h`, a time such as `2030-01-31 14:00`, or `group:NAME`";
+pub(super) const POSITION_HINT: &str = "`earliest`, `latest`, an age such as `1h`, a time such as `2030-01-31 14:00`, an offset, `last:10`, or `group:NAME`";
 pub(super) const OTHER_GROUP: &str = "Other settings";
 /// It replaces the key in the URL of a function.
 const HIDDEN_QUERY: &str = "?[hidden]";
@@ -35,7 +34,7 @@ pub(super) fn position(visit: &Visit, text: &str) -> Result<String, Problem> {
     match (Position::without_date(text), parse_time(text, visit.zone())) {
         (None, Ok(time)) => Ok(time.to_string()),
         (None, Err(why)) => Err(Problem::invalid(format!(
-            "The start must be earliest, latest or a time, an age or group:NAME. {why}"
+            "The start must be earliest, latest or a time, an age, an offset, last:10 or group:NAME. {why}"
         ))),
         (Some(_), _) => Ok(position::stored(text, visit.now_ms())?),
     }
@@ -151,7 +150,7 @@ impl<'a> Draft<'a> {
             if name.starts_with(SECRET_PREFIX) || STATE.contains(&name) {
                 return Err(Problem::invalid(format!("{name} cannot be one of the further settings.")));
             }
-            others.push((name.to_owned(), units::setting(name, value.trim())?));
+            others.push((name.to_owned(), with_stored_unit(name, value.trim())?));
         }
         let name = self.submitted("secret-name");
         let name = pasted::name(&name).trim_start_matches(SECRET_PREFIX);
@@ -178,6 +177,6 @@ fn stored_value(field: &SettingField, text: &str) -> Result<String, Problem> {
         text if name == "interval" || matches!(field.input, Input::Duration(_)) => {
             Ok(units::stored_duration(text).map_err(|error| error.context(|why| format!("{name}: {why}")))?)
         }
-        text => Ok(units::setting(name, text)?),
+        text => Ok(with_stored_unit(name, text)?),
     }
 }

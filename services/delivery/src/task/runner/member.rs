@@ -73,8 +73,8 @@ impl Runner {
         result
     }
 
-    /// `latest` applies only to a group that has never read the topic. Otherwise a partition without an offset was
-    /// added later, and its records must not be skipped.
+    /// `latest` and offsets apply only to a group that has never read the topic. Otherwise a partition without an
+    /// offset was added later, and its records must not be skipped.
     async fn find_starts(&mut self, topic_id: Uuid, partitions: i32) -> Result<Starts, TaskError> {
         let kafka = &self.task.kafka;
         let group = self.input.group.as_str().into();
@@ -85,8 +85,13 @@ impl Runner {
         let is_new = missing.len() == partitions as usize;
         let from =
             Some(self.task.definition.from).filter(|from| is_new || *from != LATEST).unwrap_or(EARLIEST);
-        let offsets = offsets_at(kafka, &topic, missing.into_iter(), from).await?;
-        if is_new && from == LATEST {
+        let mut offsets = offsets_at(kafka, &topic, missing.into_iter(), from).await?;
+        let by_offset = self.task.definition.from_offset.as_ref().filter(|_| is_new);
+        if let Some(position) = by_offset {
+            let ends = offsets_at(kafka, &topic, 0..partitions, LATEST).await?;
+            offsets.iter_mut().for_each(|(index, at)| *at = position.between(*at, ends[index]));
+        }
+        if from == LATEST || by_offset.is_some() {
             let positions = offsets
                 .iter()
                 .map(|(index, offset)| ((topic.clone(), *index), Entry::default().with_offset(*offset)))
