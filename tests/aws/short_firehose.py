@@ -123,7 +123,7 @@ class Firehose(FirehoseTest):
                                MetadataExtractionQuery='{id: .user.id, year: .time | strftime("%Y")}')
         self.create(self.s3("!{partitionKeyFromQuery:year}/id=!{partitionKeyFromQuery:id}/", **PARTITIONED,
                             **processing(extraction, processor("AppendDelimiterToRecord"))))
-        users = {"7": {"id": 7}, "a": {"id": "a"}, "ü b/c:d": {"id": "ü b/c:d"}}
+        users = {"7": {"id": 7}, "10": {"id": 10.0}, "a": {"id": "a"}, "ü b/c:d": {"id": "ü b/c:d"}}
         values = {key: json.dumps({"user": user, "time": 1704110400}) for key, user in users.items()}
         self.put(*values.values(), b"not JSON")
         for key, value in values.items():
@@ -183,6 +183,63 @@ class Firehose(FirehoseTest):
         self.assertGreater(len(endpoint.bodies), 1)
         self.put(b"a")
         wait("the next record", lambda: endpoint.bodies[-1]["records"] == [{"data": "YQ=="}])
+
+    def assert_outage_goes_to_the_bucket(self, product, error_type, server, **options):
+        with server:
+            self.create({f"{product}DestinationConfiguration": options | {
+                "RetryOptions": {"DurationInSeconds": 1}, "S3Configuration": BUCKET | {"Prefix": f"{self.name}/"}}})
+        self.addCleanup(self.firehose.delete_delivery_stream, **self.named)
+        self.put(b'{"a":1}')
+        self.assert_error_output(error_type, b'{"a":1}')
+
+    def test_records_for_an_unreachable_function_go_to_the_bucket(self):
+        function = Endpoint(dict)
+        self.assert_outage_goes_to_the_bucket(
+            "HttpEndpoint", "processing-failed", function, **PROMPTLY,
+            EndpointConfiguration={"Url": self.enterContext(Endpoint(acknowledge)).url},
+            **processing(processor("Lambda", LambdaArn=self.cluster.name_function(function))))
+
+    def test_records_for_an_unreachable_splunk_go_to_the_bucket(self):
+        splunk = Endpoint(lambda _: {"code": 0})
+        self.assert_outage_goes_to_the_bucket("Splunk", "splunk-failed", splunk, **PROMPTLY,
+                                              HECEndpoint=splunk.url, HECEndpointType="Raw", HECToken="token")
+
+    def test_a_null_key_of_a_function_is_missing(self):
+        function = self.enterContext(Endpoint(lambda event: {"records": [
+            it | {"result": "Ok", "metadata": {"partitionKeys": {"id": None}}} for it in event["records"]]}))
+        self.create(self.s3("!{partitionKeyFromLambda:id}/", **PARTITIONED,
+                            **processing(processor("Lambda", LambdaArn=self.cluster.name_function(function)))))
+        self.put(b"a")
+        self.assert_error_output("errors/metadata-extraction-failed", b"a")
+
+    def test_a_name_can_have_dots(self):
+        name = f"{self.name}.resend"
+        self.named = {"DeliveryStreamName": name}
+        self.assert_has(self.create(self.s3()), **self.named)
+        self.update(FileExtension=".txt")
+        self.put(b"a")
+        self.assertEqual(self.wait_for_lines(1), ["a"])
+        self.assertIn(name, self.firehose.list_delivery_streams(Limit=100)["DeliveryStreamNames"])
+        self.assertNotIn(self.name, str(self.kinesis.list_streams()["StreamNames"]))
+        similar = {"DeliveryStreamName": f"{self.name}_resend"}
+        self.assert_error("ResourceNotFoundException", self.firehose.delete_delivery_stream, **similar)
+        self.assert_error("ResourceInUseException", self.firehose.create_delivery_stream, **similar, **self.s3())
+        self.firehose.delete_delivery_stream(**self.named)
+        wait("the deletion of the topic", lambda: not self.cluster.partitions(f"firehose.{name}"))
+
+    def test_a_kinesis_stream_does_not_become_a_buffer(self):
+        self.kinesis.create_stream(StreamName=f"firehose.{self.name}", ShardCount=1)
+        self.assert_error("ResourceInUseException", self.create, naming="Kinesis", request=self.s3())
+
+    def test_an_update_restarts_a_stream_whose_source_was_created_again(self):
+        stream = Stream.create(self.kinesis)
+        self.create(kinesis_source(stream) | self.s3())
+        self.kinesis.delete_stream(StreamName=stream.name)
+        wait("the advice", lambda: "UpdateDestination" in str(self.describe()))
+        self.kinesis.create_stream(StreamName=stream.name, ShardCount=1)
+        stream.put(b"a")
+        self.update()
+        self.assertEqual(self.wait_for_lines(1), ["a"])
 
     def test_a_function_transforms_partitions_drops_and_rejects_records(self):
         def transform(record):

@@ -147,7 +147,7 @@ pub(crate) fn topic_entry(image: &Image, topic: &Topic) -> TopicEntry {
     TopicEntry {
         name: topic.name.to_string(),
         partitions: topic.partitions.len() as i32,
-        replication_factor: topic.partition(0).map_or(1, |first| first.replicas.len() as i16),
+        replication_factor: topic.partition(0).map_or(1, |first| first.replication_factor() as i16),
         configs: own
             .into_iter()
             .flatten()

@@ -237,6 +237,14 @@ impl LogDirs {
         self.found.lock().insert((topic.to_owned(), partition), at.into_iter().collect());
     }
 
+    /// Makes `place` select this dir, unless the start has found a log of the partition.
+    pub fn select(&self, topic: &str, partition: i32, dir: &Arc<Dir>) {
+        let is_new = self.found.lock().get(&(topic.to_owned(), partition)).is_none_or(|dirs| dirs.is_empty());
+        if is_new {
+            self.add_found(topic, partition, dir);
+        }
+    }
+
     /// The dir in which a log was found at startup. If there are several, the metadata decides.
     fn take_found(&self, topic: &str, partition: i32, wanted: Option<Uuid>) -> Option<Arc<Dir>> {
         let mut found = self.found.lock();

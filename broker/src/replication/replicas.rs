@@ -183,6 +183,7 @@ impl Replicas {
                 let id = PartitionId { topic_id: *topic_id, partition: *index };
                 let registration = Registration { registered: Arc::clone(registered), node_id: self.node_id };
                 self.adopt_if_due(image, id, registered).await;
+                self.recreate_if_due(image, &topic.name, id, registered).await;
                 match self.find(id) {
                     Some(partition) => {
                         let place = partition.place();

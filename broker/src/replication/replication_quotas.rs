@@ -74,10 +74,11 @@ impl ReplicationQuotas {
         self.follower.set_limit(limit("follower.replication.throttled.rate"));
         let mut moves = balancer::moves(&image.configs);
         moves.retain(|_, note| note.receivers().any(|id| id == node_id));
-        let of_balancer = |is_local: bool| match moves.values().any(|it| it.log_dir.is_some() == is_local) {
-            true => limit(balancer::RATE),
-            false => UNLIMITED,
-        };
+        let of_balancer =
+            |is_local: bool| match moves.values().any(|it| it.is_fetched_by(node_id) != is_local) {
+                true => limit(balancer::RATE),
+                false => UNLIMITED,
+            };
         self.balancer.set_limit(of_balancer(false));
         let of_operator = limit("replica.alter.log.dirs.io.max.bytes.per.second");
         self.log_dir_moves.set_limit(of_operator.min(of_balancer(true)));

@@ -274,7 +274,7 @@ impl<'a> Lookup<'a> {
 
     fn moved_here(&self, topic: &str) -> Vec<i32> {
         let mut moves = metadata::balancer::moves_of(&self.image.configs, topic);
-        moves.retain(|_, note| note.added().any(|id| id == self.node_id));
+        moves.retain(|_, note| note.is_fetched_by(self.node_id));
         moves.into_keys().collect()
     }
 

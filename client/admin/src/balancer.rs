@@ -1,9 +1,11 @@
 //! The status of a cluster's balancer, and the maintenance of brokers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use metadata::balancer::{MODE, Mode};
 use serde::{Deserialize, Serialize};
+use wire::client::NamedPartition;
 
 use crate::service::{self, Refusal};
 use crate::words::format_duration;
@@ -18,6 +20,8 @@ const ATTEMPTS_MAX: usize = 25;
 
 crate::calls! {
     pub BalancerStatus -> Result<StatusReply, Refusal>;
+    /// The partitions that the balancer is moving. Any broker knows them.
+    pub BalancerMoves -> Result<Vec<(String, i32)>, Refusal>;
     /// No brokers means all, and no duration ends the maintenance. Returns false if the cluster cannot store it.
     #[derive(Default)]
     pub BalancerMaintenance {
@@ -167,6 +171,12 @@ pub async fn status(client: &Client) -> Result<Status, AdminError> {
         reply = service::reply_in(&BalancerStatus, &response)?;
     }
     Err(AdminError::new(ErrorKind::Unavailable, "the balancer is starting on another broker; try again"))
+}
+
+/// Empty if the cluster does not report them, such as Kafka. All moves then count as an operator's.
+pub async fn moved_partitions(client: &Client) -> BTreeSet<NamedPartition> {
+    let moved = Box::pin(send(client, &BalancerMoves)).await.unwrap_or_default();
+    moved.into_iter().map(|(topic, index)| (topic.into(), index)).collect()
 }
 
 /// The balancer leaves the replicas of these brokers, or of all if there are none, in place for `duration`. Another

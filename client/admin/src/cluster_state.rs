@@ -51,6 +51,8 @@ pub struct PartitionState {
     /// Replicas that a reassignment adds. Filled in by `add_reassignments`.
     pub adding: Vec<i32>,
     pub removing: Vec<i32>,
+    /// Filled in by `add_moves`.
+    pub is_moved_by_balancer: bool,
 }
 
 impl std::fmt::Display for PartitionState {
@@ -67,6 +69,10 @@ impl PartitionState {
     /// Whether the partition is being reassigned.
     pub fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    pub fn is_moved_by_operator(&self) -> bool {
+        self.is_moving() && !self.is_moved_by_balancer
     }
 
     /// The replicas of the partition after any running reassignment completes.
@@ -201,6 +207,16 @@ impl ClusterState {
         Ok(())
     }
 
+    /// Like `add_reassignments`, and marks those of the balancer.
+    pub async fn add_moves(&mut self, client: &Client) -> Result<(), AdminError> {
+        self.add_reassignments(client).await?;
+        if self.partitions.iter().any(PartitionState::is_moving) {
+            let moved = crate::balancer::moved_partitions(client).await;
+            self.partitions.iter_mut().for_each(|p| p.is_moved_by_balancer = moved.contains(&p.key()));
+        }
+        Ok(())
+    }
+
     pub fn partition(&self, topic: &str, index: i32) -> Option<&PartitionState> {
         let at = self.partitions.binary_search_by(|p| (p.topic.as_str(), p.index).cmp(&(topic, index)));
         at.ok().map(|at| &self.partitions[at])
@@ -270,6 +286,7 @@ fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>)
         min_isr,
         adding: Vec::new(),
         removing: Vec::new(),
+        is_moved_by_balancer: false,
     };
     topic.partitions.iter().map(partition).collect()
 }

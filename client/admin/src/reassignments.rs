@@ -1,5 +1,6 @@
 //! Starts and cancels moves of replicas between brokers.
 
+pub mod additions;
 pub mod log_dirs;
 pub mod throttle;
 
@@ -68,7 +69,7 @@ pub async fn redirect(
                 continue;
             }
             let has_new_copy = p.adding.iter().any(|id| p.isr.contains(id));
-            if !has_new_copy && p.adding.iter().any(|id| !target.contains(id)) {
+            if !has_new_copy && !p.is_moved_by_balancer && p.adding.iter().any(|id| !target.contains(id)) {
                 cancelled.push((key.clone(), None));
             }
         }

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::balancer::{self, Action, Basis, Change, MoveNote, Step, StepOutcome, notes_of};
-use metadata::{Partition, Record, Topic};
-use protocol::Str;
+use metadata::{NO_LEADER_CHANGE, Partition, Record, Topic};
+use protocol::messages::PartitionChangeRecord;
+use protocol::{Str, Uuid};
 
 use super::configs::record;
 use super::elections::Rules;
@@ -73,7 +74,11 @@ impl<'a> Subject<'a> {
             Action::Elect { leader, .. } => return Some(vec![self.elect(*leader)?]),
             Action::Start(note) if may_start => {
                 kept = note.receivers().next().map(|_| note.encode());
-                self.assign(&note.to, if kept.is_some() { Election::Online } else { Election::Preferred })?
+                match note.recreated() {
+                    Some((broker, _)) => vec![self.recreate(broker)?],
+                    None if kept.is_some() => self.assign(&note.to, Election::Online)?,
+                    None => self.assign(&note.to, Election::Preferred)?,
+                }
             }
             Action::Cancel(note) if self.note.is_some() => self.assign(&note.from, Election::Online)?,
             Action::Finish(note) if self.note.is_some() && !partition.is_reassigning() => {
@@ -133,6 +138,28 @@ impl<'a> Subject<'a> {
         Some(change.record().map(Record::from).into_iter().collect())
     }
 
+    /// Declares the log of an offline replica lost. It stays offline until its broker reports the directory of a new log.
+    fn recreate(&self, broker: i32) -> Option<Record> {
+        let Subject { context, topic, partition, index, .. } = *self;
+        let cluster = &context.image.cluster;
+        let is_offline = !cluster.broker(broker)?.has_online_directory(partition.directory(broker)?);
+        if !is_offline
+            || !partition.has_leader()
+            || partition.isr.contains(&broker)
+            || partition.is_reassigning()
+        {
+            return None;
+        }
+        let is_live = |id| cluster.is_active(id);
+        let mut change = Rules::of(context, topic).change(context, (topic.id, index, partition), &is_live);
+        change.unclean_replica = Some(broker);
+        change.directories.push((broker, Uuid::DIRECTORY_LOST));
+        let record = change.record().unwrap_or_default();
+        // A new leader epoch keeps fetches of the old log from counting for the empty one.
+        let leader = if record.leader == NO_LEADER_CHANGE { partition.leader } else { record.leader };
+        Some(PartitionChangeRecord { topic_id: topic.id, partition_id: index, leader, ..record }.into())
+    }
+
     fn elect(&self, leader: i32) -> Option<Record> {
         let Subject { context, topic, partition, .. } = *self;
         let is_live = |id| id == leader && context.image.cluster.is_active(id);
@@ -149,6 +176,23 @@ pub(super) fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
     let mut rest: Vec<i32> = ids.iter().copied().filter(|id| !others.contains(id)).collect();
     rest.sort_unstable();
     rest
+}
+
+/// The replicas from which an operator's reassignment starts. Incomplete copies of the balancer are not among them, or a
+/// cancellation would keep those and raise the replication factor.
+pub(super) fn replicas_for_operator(
+    context: &Context<'_>,
+    topic: &str,
+    index: i32,
+    partition: &Partition,
+) -> Vec<i32> {
+    let mut replicas = partition.replicas.clone();
+    if balancer::move_of(&context.image.configs, topic, index).is_some() {
+        replicas.retain(|id| {
+            !partition.adding.contains(id) || partition.isr.contains(id) || partition.elr.contains(id)
+        });
+    }
+    replicas
 }
 
 /// Records for each partition whether an operator has chosen its racks.

@@ -20,6 +20,8 @@ pub(super) use settings::check_configs;
 
 /// More elections than one partition has between two promotions.
 const EPOCHS_PER_PROMOTION: i32 = 100_000;
+/// The same between two starts of the whole cluster.
+const EPOCHS_PER_START: i32 = 1_000;
 
 pub fn change_pair(
     context: &Context<'_>,
@@ -118,7 +120,10 @@ fn advance(
     let ranges = if matches!(step, Step::HandOver) { 1 } else { 3 };
     let jump = ranges * EPOCHS_PER_PROMOTION + random.below(EPOCHS_PER_PROMOTION as usize) as i32;
     let next_floor = old.epoch_floor.max(leader_epochs::highest(image)).saturating_add(jump);
-    let new = old.after(step, next_floor).ok_or_else(|| wrong_phase(old))?;
+    let mut new = old.after(step, next_floor).ok_or_else(|| wrong_phase(old))?;
+    if old.phase == Phase::Waiting && new.phase == Phase::Primary {
+        new.epoch_floor = floor_after_start(context, old, step, random);
+    }
     if new.epoch_floor > LEADER_EPOCH_MAX {
         return Err(Failure::Refused("the leader epochs are too high for another promotion".to_owned()));
     }
@@ -138,6 +143,7 @@ fn advance(
         (Phase::Sealed, Phase::Standby) | (_, Phase::Rejoining) => {
             vec![copies::attach(image, old)?, epochs(), state]
         }
+        (Phase::Waiting, Phase::Primary) => vec![epochs(), state],
         (_, Phase::Promoting) => vec![copies::freeze(image, old), epochs(), state],
         (Phase::Standby | Phase::Promoting, Phase::Primary) => {
             let producer_ids = Vec::from_iter(producer_ids::for_pair(context, &new));
@@ -146,6 +152,15 @@ fn advance(
         _ => vec![state],
     };
     Ok(parts.into_iter().flatten().collect())
+}
+
+/// The disks of a primary that starts may come from a backup. If it repeated an epoch, the standby would take its new
+/// records for those that it has copied at the same offsets.
+fn floor_after_start(context: &Context<'_>, old: &Pair, step: &Step, random: &mut Random<'_>) -> i32 {
+    let of_partner = if let Step::Learn(other) = step { other.epoch_floor } else { 0 };
+    let known = old.epoch_floor.max(of_partner).max(leader_epochs::highest(context.image));
+    let jump = EPOCHS_PER_START + random.below(EPOCHS_PER_START as usize) as i32;
+    known.saturating_add(jump).min(LEADER_EPOCH_MAX)
 }
 
 /// A cluster that is not the primary keeps its topics read-only and its deliveries paused.

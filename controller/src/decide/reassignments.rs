@@ -20,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str};
 
-use super::balancer::{without, yield_to_operator};
+use super::balancer::{replicas_for_operator, without, yield_to_operator};
 use super::elections::Rules;
 use super::partition_change::Election;
 use super::topics::check_assignment;
@@ -90,15 +90,16 @@ fn reassign(
     any_factor: bool,
 ) -> Result<Option<Record>, Refusal> {
     check_assignment(context, target, &partition.replicas, None)?;
-    let before = partition.replicas.iter().filter(|id| !partition.adding.contains(id)).count();
+    let before = partition.replication_factor();
     if !any_factor && before != target.len() {
         let message = format!("The replication factor is changed from {before} to {}", target.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
     let is_live = |id| context.image.cluster.is_active(id);
     let mut change = Rules::of(context, topic).change(context, (topic.id, index, partition), &is_live);
-    change.removing = without(&partition.replicas, target);
-    change.adding = without(target, &partition.replicas);
+    let present = replicas_for_operator(context, &topic.name, index, partition);
+    change.removing = without(&present, target);
+    change.adding = without(target, &present);
     change.replicas = [target, &change.removing].concat();
     Ok(change.record().map(Record::from))
 }

@@ -107,6 +107,17 @@ impl MoveNote {
         self.from.iter().copied().filter(|id| !self.to.contains(id))
     }
 
+    /// The broker and the new log directory of a replica that starts again, because its disk has failed.
+    pub fn recreated(&self) -> Option<(i32, &str)> {
+        let (broker, dir) = self.log_dir.as_ref().filter(|_| self.purpose == Purpose::Replace)?;
+        Some((*broker, dir))
+    }
+
+    /// Whether a broker copies the partition from its leader.
+    pub fn is_fetched_by(&self, broker: i32) -> bool {
+        self.added().any(|id| id == broker) || self.recreated().is_some_and(|(id, _)| id == broker)
+    }
+
     /// The brokers that write a copy. A change of the leader has none.
     pub fn receivers(&self) -> impl Iterator<Item = i32> {
         self.added().chain(self.log_dir.as_ref().map(|(broker, _)| *broker))
@@ -146,6 +157,10 @@ fn numbered<T: DeserializeOwned>(configs: &Configs, topic: &str, prefix: &str) -
         Some((name.strip_prefix(prefix)?.parse().ok()?, serde_json::from_str(value).ok()?))
     })
     .collect()
+}
+
+pub fn move_of(configs: &Configs, topic: &str, partition: i32) -> Option<MoveNote> {
+    serde_json::from_str(configs.value(&notes_of(topic), &MoveNote::field(partition))?).ok()
 }
 
 /// By partition.

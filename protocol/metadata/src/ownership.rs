@@ -109,13 +109,28 @@ pub fn is_created_stream(image: &Image, topic: &str) -> bool {
     DocumentKind::Stream.find(&image.configs, topic).is_some_and(|it| it.contains_key(STREAM_CREATED))
 }
 
+/// The name of a delivery has no dots. As with topics, two names that differ only in `.` and `_` collide.
+pub fn delivery_of_firehose(name: &str) -> String {
+    name.replace('.', "_")
+}
+
+/// The topic of a delivery, if that is a Firehose stream.
+fn source_of_firehose(image: &Image, delivery: &str) -> Option<String> {
+    let document = DocumentKind::Other.find(&image.configs, &format!("firehose/{delivery}"))?;
+    let topic = document.get(TOPIC)?.as_str();
+    (Delivery::named(image, delivery)?.value(TOPIC) == topic).then(|| topic.to_owned())
+}
+
 /// The Firehose stream whose puts go to this topic.
 pub fn firehose_of<'a>(image: &Image, topic: &'a str) -> Option<&'a str> {
     let name = topic.strip_prefix(BUFFER_PREFIX)?;
-    let document = DocumentKind::Other.find(&image.configs, &format!("firehose/{name}"))?;
-    let reads_it =
-        document.get(TOPIC)?.as_str() == topic && Delivery::named(image, name)?.value(TOPIC) == topic;
+    let reads_it = source_of_firehose(image, &delivery_of_firehose(name))? == topic;
     (reads_it && !is_created_stream(image, topic)).then_some(name)
+}
+
+/// The delivery that has this topic for its dead letters by default, if that delivery exists.
+pub fn delivery_of_dead_letters(topic: &str) -> Option<&str> {
+    topic.strip_suffix(".dead-letters")
 }
 
 /// The delivery that keeps the results of its transform in this topic.
@@ -137,7 +152,13 @@ pub type Requirements = &'static [(&'static str, Requirement)];
 
 const CLEAN_ELECTIONS: (&str, Requirement) =
     ("unclean.leader.election.enable", Requirement::Exactly("false"));
-const OF_STATE: Requirements = &[(CLEANUP_POLICY, Requirement::Exactly("compact")), CLEAN_ELECTIONS];
+/// A service stamps a record before it sends it, and may have to repeat it.
+const LATE_RECORDS: (&str, Requirement) =
+    ("message.timestamp.before.max.ms", Requirement::AtLeast(3_600_000));
+const OF_STATE: Requirements =
+    &[(CLEANUP_POLICY, Requirement::Exactly("compact")), LATE_RECORDS, CLEAN_ELECTIONS];
+/// A stream waits while it cannot store a dead letter. Of a larger record, it stores only the position.
+const OF_DEAD_LETTERS: Requirements = &[("max.message.bytes", Requirement::AtLeast(32 << 10)), LATE_RECORDS];
 /// For Kinesis streams and the buffers of Firehose.
 pub const OF_STREAMS: Requirements = &[
     (CLEANUP_POLICY, Requirement::Exactly("delete")),
@@ -155,6 +176,11 @@ impl Requirement {
             SCHEMAS_TOPIC => OF_STATE,
             _ if transformer_of(image, topic).is_some() => OF_STATE,
             _ if is_created_stream(image, topic) || firehose_of(image, topic).is_some() => OF_STREAMS,
+            _ if delivery_of_dead_letters(topic)
+                .is_some_and(|it| source_of_firehose(image, it).is_some()) =>
+            {
+                OF_DEAD_LETTERS
+            }
             _ => &[],
         }
     }

@@ -104,7 +104,7 @@ pub struct Pair {
     pub phase: Phase,
     /// The newest promotion that this cluster knows.
     pub promotion: u32,
-    /// The leader epoch with which that promotion began. All earlier records have lower epochs.
+    /// The leader epoch with which the primary was last promoted or started. All earlier records have lower epochs.
     pub epoch_floor: i32,
     /// Whether that promotion was a switchover.
     pub was_lossless: bool,

@@ -142,6 +142,11 @@ impl Partition {
         self.replicas.first().copied().unwrap_or(NO_LEADER)
     }
 
+    /// It omits the replicas that a reassignment is adding.
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding.len())
+    }
+
     pub fn is_reassigning(&self) -> bool {
         !self.removing.is_empty() || !self.adding.is_empty()
     }

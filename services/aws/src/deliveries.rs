@@ -1,5 +1,7 @@
 //! What Firehose streams and mappings share: each is a delivery, and a document with its arguments as AWS returns them.
 
+pub(crate) mod restart;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

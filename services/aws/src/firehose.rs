@@ -1,4 +1,4 @@
-//! The operations of Amazon Data Firehose. A stream is the delivery of the same name.
+//! The operations of Amazon Data Firehose. A stream is the delivery of the same name, with `_` for each dot.
 
 mod arguments;
 mod conversion;
@@ -13,28 +13,47 @@ use admin::deliveries::Description;
 use admin::deliveries::operations::FROM;
 use metadata::Image;
 use metadata::deliveries::{Delivery, PENDING, RESET, TOPIC, group_of};
+use metadata::ownership::{delivery_of_firehose, is_created_stream};
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
 use self::description::Definition;
 use self::translation::translate;
-use crate::deliveries::{Managed, NOTES, states};
+use crate::deliveries::{Managed, NOTES, restart, states};
 use crate::error::{Kind, Result, unknown_operation};
 use crate::input::{Input, seconds};
 use crate::kinesis;
 use crate::request::{Api, Request};
+use crate::store::set;
 use crate::streams::NewRecord;
 use crate::tags::{self, TagChange};
 
 const DIRECT: &str = "DirectPut";
 const MSK: &str = "MSKAsSource";
 const TYPES: [&str; 3] = [DIRECT, "KinesisStreamAsSource", MSK];
+/// The field of the document with the name of the stream, if its delivery has another.
+const NAME: &str = "name";
 const DESTINATION_ID: &str = "destinationId-000000000001";
 const RECORD_BYTES_MAX: usize = 1_024_000;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 fn name_in(request: &Request) -> Result<&str> {
     request.get("DeliveryStreamName").identifier(64)
+}
+
+fn name_of(stream: &Managed) -> &str {
+    stream.document.text(NAME).unwrap_or(stream.delivery.name.as_str())
+}
+
+fn read_stream(image: &Image, name: &str) -> Result<Managed> {
+    let stream = Managed::read(image, Api::Firehose, &delivery_of_firehose(name)).ok();
+    stream.filter(|it| name_of(it) == name).ok_or_else(|| Kind::NotFound.error(format!("{name} not found")))
+}
+
+fn find_stream(request: &Request, permission: Operation) -> Result<Managed> {
+    let name = name_in(request)?;
+    request.user.check(permission, Resource::group(&group_of(&delivery_of_firehose(name))))?;
+    read_stream(&request.image(), name)
 }
 
 fn direct_topic(name: &str) -> String {
@@ -46,7 +65,7 @@ fn arn_of(request: &Request, name: &str) -> String {
 }
 
 pub(crate) async fn serve(request: &Request) -> Result<Value> {
-    let find = |permission| Managed::find(request, Api::Firehose, name_in(request)?, permission);
+    let find = |permission| find_stream(request, permission);
     let tags = match request.user.operation.as_str() {
         "CreateDeliveryStream" => return Box::pin(create(request)).await,
         "DescribeDeliveryStream" => {
@@ -124,16 +143,30 @@ fn read_definition(request: &Request, kind: &str) -> Result<Definition> {
     Ok(definition)
 }
 
+fn check_new_name(image: &Image, name: &str, kind: &str) -> Result<()> {
+    let delivery = delivery_of_firehose(name);
+    if delivery != name && !image.features.has_weir_formats_3() {
+        return Kind::Invalid
+            .fail("A dot in DeliveryStreamName needs `weir cluster features set weir.version=3`");
+    }
+    if Delivery::named(image, &delivery).is_some() {
+        return Kind::InUse.fail(format!("The delivery {delivery} already exists"));
+    }
+    let topic = direct_topic(name);
+    if kind == DIRECT && is_created_stream(image, &topic) {
+        return Kind::InUse.fail(format!("{name} needs the topic {topic}, which is a Kinesis stream"));
+    }
+    Ok(())
+}
+
 async fn create(request: &Request) -> Result<Value> {
     let name = name_in(request)?;
     let kind = request.get("DeliveryStreamType").supported(&TYPES)?;
-    metadata::deliveries::check_name(name)
-        .map_err(|_| Kind::Invalid.error("In Weir, DeliveryStreamName must not contain a dot"))?;
-    request.user.check(Operation::AlterConfigs, Resource::group(&group_of(name)))?;
-    if Delivery::named(&request.image(), name).is_some() {
-        return Kind::InUse.fail(format!("The delivery {name} already exists"));
-    }
-    let tags = TagChange::adding(request.get("Tags"))?;
+    let delivery = delivery_of_firehose(name);
+    request.user.check(Operation::AlterConfigs, Resource::group(&group_of(&delivery)))?;
+    check_new_name(&request.image(), name, kind)?;
+    let mut fields = TagChange::adding(request.get("Tags"))?.fields(tags::OWN);
+    fields.extend((delivery != name).then(|| set(NAME, name)));
     let definition = read_definition(request, kind)?;
     let (topic, from) = read_source(name, &definition)?;
     let mut settings = translate(request, &definition, None)?;
@@ -147,13 +180,13 @@ async fn create(request: &Request) -> Result<Value> {
     }
     let created = Managed::create(
         request,
-        (Api::Firehose, name),
+        (Api::Firehose, delivery.as_str()),
         settings,
         &definition.without_secrets(),
-        tags.fields(tags::OWN),
+        fields,
     )
     .await;
-    if created.is_err() && creates_topic && Delivery::named(&request.image(), name).is_none() {
+    if created.is_err() && creates_topic && Delivery::named(&request.image(), &delivery).is_none() {
         let _ = request.delete_own_topic(&topic).await;
     }
     match created {
@@ -166,8 +199,10 @@ async fn create(request: &Request) -> Result<Value> {
 
 fn describe(request: &Request, stream: &Managed, states: &[Description]) -> Value {
     let definition = Definition::of(stream);
-    let name = stream.delivery.name.as_str();
-    let error = states.iter().find(|it| it.name == name).and_then(|it| it.error.as_deref());
+    let name = name_of(stream);
+    let state = states.iter().find(|it| it.name == stream.delivery.name.as_str());
+    let loss = restart::problem(&request.image(), &stream.delivery, state, "call UpdateDestination");
+    let error = loss.as_deref().or(state.and_then(|it| it.error.as_deref()));
     let problem = error.or(stream.delivery.is_paused().then_some("It is paused; see `weir delivery resume`"));
     let is_listed = request.get("ExclusiveStartDestinationId").json != DESTINATION_ID;
     json!({"DeliveryStreamDescription": {
@@ -189,9 +224,10 @@ fn describe(request: &Request, stream: &Managed, states: &[Description]) -> Valu
 fn list(request: &Request) -> Result<Value> {
     let after = request.get("ExclusiveStartDeliveryStreamName").optional_text(1..=64)?;
     let kind = request.get("DeliveryStreamType").optional_text(1..=64)?;
-    let all = Managed::all(request, Api::Firehose);
+    let mut all = Managed::all(request, Api::Firehose);
+    all.sort_by(|a, b| name_of(a).cmp(name_of(b)));
     let of_kind = all.iter().filter(|it| kind.is_empty() || Definition::of(it).kind == kind);
-    let mut later = of_kind.map(|it| it.delivery.name.as_str()).filter(|name| *name > after);
+    let mut later = of_kind.map(name_of).filter(|name| *name > after);
     let names: Value =
         later.by_ref().take(request.get("Limit").number_or(10, 1..=10_000)? as usize).collect();
     Ok(json!({"DeliveryStreamNames": names, "HasMoreDeliveryStreams": later.next().is_some()}))
@@ -218,14 +254,17 @@ async fn update(request: &Request, stream: &Managed) -> Result<Value> {
         ["secret.access.key", "secret.token", "secret.password"].iter().for_each(|name| settings.clear(name));
     }
     match stream.update(request, settings, &definition.without_secrets()).await {
-        Err(error) if error.kind == Kind::InUse => outdated.fail(error.message),
-        result => result.map(|()| json!({})),
+        Err(error) if error.kind == Kind::InUse => return outdated.fail(error.message),
+        result => result?,
     }
+    let updated = read_stream(&request.image(), name_of(stream))?;
+    Box::pin(restart::if_needed(request, &updated.delivery)).await.map(|()| json!({}))
 }
 
 async fn delete(request: &Request, stream: &Managed) -> Result<Value> {
-    let topic = direct_topic(&stream.delivery.name);
-    if Definition::of(stream).kind == DIRECT && request.image().topics.by_name(&topic).is_some() {
+    let topic = direct_topic(name_of(stream));
+    let is_buffer = Definition::of(stream).kind == DIRECT && !is_created_stream(&request.image(), &topic);
+    if is_buffer && request.image().topics.by_name(&topic).is_some() {
         request.delete_own_topic(&topic).await?;
     }
     stream.delete(request).await.map(|()| json!({}))
@@ -254,7 +293,7 @@ pub(crate) async fn put(mut request: Request) -> Result<Value> {
         return Kind::Invalid.fail("The records exceed the limit of 4 MiB for a request");
     }
     request.user.check(Operation::Write, Resource::topic(&topic))?;
-    let look = || match Managed::read(&request.image(), Api::Firehose, name)?.delivery.value(TOPIC) == topic {
+    let look = || match read_stream(&request.image(), name)?.delivery.value(TOPIC) == topic {
         true => request.streams.known(&topic),
         false => Kind::Invalid.fail(format!("Only a stream of the type {DIRECT} accepts puts")),
     };

@@ -1,7 +1,6 @@
 //! Lambda's event source mappings. A mapping is the delivery `mapping-UUID` to a function.
 
 mod options;
-mod restart;
 mod source;
 
 use admin::deliveries::operations::FROM;
@@ -12,7 +11,7 @@ use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
 use self::source::{KINESIS, Source};
-use crate::deliveries::{Managed, Settings, function_name, function_url, merge, states};
+use crate::deliveries::{Managed, Settings, function_name, function_url, merge, restart, states};
 use crate::error::{Kind, Result};
 use crate::input::{Input, seconds};
 use crate::request::{Api, Request};
@@ -104,7 +103,7 @@ fn describe(request: &Request, mapping: &Managed, states: &[Description]) -> Val
         "LastProcessingResult": result,
     });
     merge(&mut json, &own, 1);
-    if let Some(problem) = restart::problem(&request.image(), delivery, found) {
+    if let Some(problem) = restart::problem(&request.image(), delivery, found, "enable the mapping") {
         json["State"] = "Disabled".into();
         json["StateTransitionReason"] = "Lambda action".into();
         json["LastProcessingResult"] = format!("PROBLEM: {problem}").into();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admin::balancer::{BalancerMaintenance, BalancerStatus, MAINTENANCE_MAX, StatusReply};
+use admin::balancer::{BalancerMaintenance, BalancerMoves, BalancerStatus, MAINTENANCE_MAX, StatusReply};
 use admin::service::{Refusal, reply};
 use bytes::Bytes;
 use metadata::balancer::{self, MaintenanceNote, Step};
@@ -19,6 +19,8 @@ const CALL_BYTES_MAX: usize = 64 << 10;
 enum Received {
     #[serde(rename = "BalancerStatus")]
     Status,
+    #[serde(rename = "BalancerMoves")]
+    Moves,
     #[serde(rename = "BalancerMaintenance")]
     Maintenance(BalancerMaintenance),
     #[serde(rename = "BalancerProbe")]
@@ -38,7 +40,7 @@ impl Balancer {
 
     async fn serve(&self, cx: &Context, call: Received) -> Result<Bytes, Refusal> {
         let operation = match call {
-            Received::Status => Operation::Describe,
+            Received::Status | Received::Moves => Operation::Describe,
             Received::Maintenance(_) => Operation::Alter,
             Received::Probe | Received::ProbePeers => Operation::ClusterAction,
         };
@@ -52,6 +54,13 @@ impl Balancer {
         }
         Ok(match call {
             Received::Status => reply(&BalancerStatus, self.current_status()),
+            Received::Moves => {
+                let moved = balancer::moves(&self.config.broker.image().configs).into_keys();
+                reply(
+                    &BalancerMoves,
+                    moved.map(|(topic, index)| (topic.to_string(), index)).collect::<Vec<_>>(),
+                )
+            }
             Received::Maintenance(call) => reply(&call, self.set_maintenance(cx, &call).await?),
             Received::Probe => {
                 self.probe_disks().await;

@@ -87,6 +87,7 @@ pub(crate) fn decide(input: &Input<'_>, memory: &mut Memory) -> Decision {
         if input.dirs.is_some() {
             let layout = round.layout(&redirected);
             round.plan(&layout);
+            round.return_leaders_to_rack();
             round.publish_wanted_brokers(&layout, &mut memory.scaling);
         }
     }
@@ -161,16 +162,30 @@ impl<'a> Round<'a> {
         let is_measured = layout.partitions.iter().all(|partition| !partition.lacks_statistics);
         status.skew_percent =
             skews.map(|(_, skew)| (skew * 100.0).round() as u32).max().filter(|_| is_measured);
-        for it in plan.obstacles {
+        self.report(plan.obstacles);
+    }
+
+    fn report(&mut self, obstacles: Vec<plan::Obstacle>) {
+        for mut it in obstacles {
+            if it.cause == Cause::Excluded {
+                it.partitions.retain(|key| !self.notes.contains_key(key) && !self.actions.contains_key(key));
+            }
             let blocks_healing = match it.cause {
                 // The situation explains the first, and the next round resolves the second.
                 Cause::BrokerDown { .. } | Cause::Deferred => continue,
                 Cause::Uneven { .. } if !self.moves.is_empty() => continue,
-                Cause::Excluded | Cause::CordonedDisk { .. } => false,
+                Cause::Excluded if it.partitions.is_empty() => continue,
+                Cause::Excluded => it.partitions.iter().any(|key| self.has_lost_target(key)),
+                Cause::CordonedDisk { .. } => false,
                 _ => matches!(it.goal, Goal::Replicas | Goal::Disks),
             };
-            status.obstacles.push(obstacle(it.to_string(), blocks_healing));
+            self.decision.status.obstacles.push(obstacle(it.to_string(), blocks_healing));
         }
+    }
+
+    fn has_lost_target(&self, key: &NamedPartition) -> bool {
+        self.partition(key)
+            .is_some_and(|it| it.adding.iter().any(|id| self.situation.is_lost_replica(it, *id)))
     }
 
     fn publish_wanted_brokers(&mut self, layout: &Layout, scaling: &mut Scaling) {

@@ -55,6 +55,11 @@ impl<'a> Reports<'a> {
         self.all(key).iter().any(|log| log.report.is_future_key)
     }
 
+    pub(crate) fn is_working(&self, broker: i32, path: &str) -> bool {
+        let mut own = self.dirs.iter().filter(|(id, _)| *id == broker).flat_map(|(_, dirs)| dirs);
+        own.any(|dir| dir.log_dir.as_str() == path && dir.error_code == 0 && !dir.is_released)
+    }
+
     /// What one receiver of a move must still copy. None if the source has not reported its size.
     pub(crate) fn bytes_left(
         &self,
@@ -65,7 +70,7 @@ impl<'a> Reports<'a> {
     ) -> Option<u64> {
         let size = |log: Option<Log<'a>>| log.map(|log| ReplicaSize::of(log.report));
         let own = size(self.current(key, receiver));
-        if note.log_dir.is_some() {
+        if !note.is_fetched_by(receiver) {
             let copied = size(self.future(key, receiver)).map_or(0, |it| it.local_bytes);
             return Some(own?.local_bytes.saturating_sub(copied));
         }

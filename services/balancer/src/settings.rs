@@ -50,6 +50,7 @@ impl Settings {
                 tolerance_percent: read(layers, "weir.balancer.tolerance.percent"),
                 disk_percent_max: read(layers, DISK_PERCENT),
                 leader_rack: Some(read::<String>(layers, LEADER_RACK)).filter(|rack| !rack.is_empty()),
+                may_recreate: true,
                 ..Goals::up_to(Goal::Even)
             },
             scale_up_after: duration("weir.balancer.scale.up.after.ms"),

@@ -71,6 +71,15 @@ impl<'a> Situation<'a> {
         !self.image.cluster.is_active(id) && self.is_overdue(id)
     }
 
+    /// The maintenance of a restart does not count, because a rolling restart also tries brokers that are lost.
+    pub(crate) fn is_down_on_purpose(&self, id: i32) -> bool {
+        !self.image.cluster.is_active(id)
+            && self.maintenance.contains_key(&id)
+            && balancer::maintenance(&self.image.configs)
+                .get(&id)
+                .is_some_and(|it| it.until_restart_of.is_none())
+    }
+
     pub(crate) fn is_lost_replica(&self, partition: &Partition, id: i32) -> bool {
         is_offline(self.image, partition, id) && self.is_overdue(id)
     }

@@ -220,3 +220,43 @@ fn a_hot_topic_is_spread_by_changes_of_leaders() {
     writer.assert_nothing_is_lost(&cli, "hot");
     assert_eq!(copies(&nodes), 0);
 }
+
+/// The balancer repairs the racks of `t` so slowly that its move outlasts the test.
+#[test]
+fn commands_and_metrics_work_beside_a_move_of_the_balancer() {
+    let mut nodes = unstarted(5);
+    for node in &mut nodes {
+        node.add_settings(
+            ["weir.balancer.bytes.per.second=1", "replica.fetch.max.bytes=1000"].map(str::to_owned),
+        );
+    }
+    nodes[2].add_settings(["broker.rack=r1".to_owned()]);
+    nodes[3].add_settings(["broker.rack=r0".to_owned()]);
+    Node::launch_all(&mut nodes[..3]);
+    let cli = Cli(nodes[0].bootstrap());
+    create(&cli, "t", 1);
+    cli.run("topic create own -p 1 -r 1").out();
+    tests::command::weir_with_input(&cli.0, "produce t", ("x".repeat(600_000) + "\n").repeat(20)).out();
+    Node::launch_all(&mut nodes[3..]);
+    WAIT.until("the move starts", || replicas_on(&partitions(&cli, "t"), 4) == 1);
+
+    assert_eq!(cli.rows("topic list", &["replication_factor"]), json!([[1], [3]]));
+    assert!(partitions(&cli, "t --under-replicated").is_empty());
+    assert!(
+        nodes
+            .iter()
+            .all(|node| node.sample("kafka_server_replicamanager_underreplicatedpartitions") == Some(0.0))
+    );
+    cli.run("broker wait 4").out();
+    cli.run("partition reassign own --brokers 5 --execute --throttle 1MB/s").out();
+    for entity in ["topic t", "topic own", "broker 5"] {
+        assert!(!cli.run(&format!("config describe {entity}")).out().contains("throttled"), "{entity}");
+    }
+    cli.run("topic alter t --partitions 2").out();
+    cli.await_rows("topic list", &["partitions", "replication_factor"], &json!([[1, 1], [2, 3]]));
+
+    cli.run("broker drain 2 --execute --throttle 1 --no-wait").out();
+    cli.run("config set broker default weir.balancer.mode=off").out();
+    cli.run("broker drain 2 --cancel").out();
+    WAIT.until("no copy stays", || ids(&partitions(&cli, "t")[0]["replicas"]).len() == 3);
+}

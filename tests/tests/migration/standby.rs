@@ -189,6 +189,10 @@ fn a_lost_source_counts_as_a_loss_and_restores_nothing_when_it_returns() {
         west.cli.rows("mirror list", &["behind_seconds"])[0][0].as_i64() > Some(1)
     });
     assert_eq!(weir_json(&west.cli.0, "mirror describe dr")["records_left"], Value::Null);
+    let (_, metrics) = west.node.http("/metrics").unwrap();
+    let loss =
+        metrics.lines().find_map(|it| it.strip_prefix("weir_mirror_possible_loss_seconds{mirror=\"dr\"} "));
+    assert!(loss.unwrap().parse::<f64>().unwrap() > 1.0 && !metrics.contains("weir_mirror_lag_records{"));
     let cutover = west.cli.run("mirror cutover dr --source-is-lost");
     assert!(cutover.code == 0 && cutover.err.contains("s may be lost"), "{cutover:?}");
     assert_eq!(west.cli.rows("mirror list", &["state"]), json!([["paused"]]));

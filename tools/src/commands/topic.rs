@@ -3,6 +3,7 @@
 use admin::configs::{Entity, EntityKind};
 use admin::ownership::{self, Ownership};
 use admin::permissions::{self, Operation};
+use admin::reassignments::additions::Additions;
 use admin::wait_limit::WaitLimit;
 use admin::{AdminError, Client, topics, units};
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
@@ -88,8 +89,9 @@ async fn list(client: &Client, internal: bool) -> Result<Output, String> {
     topics.retain(|t| internal || !t.is_internal && owner_of(t.name.as_deref()).is_none());
     topics.sort_by_key(|t| t.name.clone());
     let mut output = Output::new(TOPIC_COLUMNS).with_optional(&["owner"]);
+    let additions = Additions::of(client, &topics).await;
     for t in topics {
-        let replicas = t.partitions.iter().map(|p| p.replica_nodes.len()).max().unwrap_or(0);
+        let replicas = t.partitions.iter().map(|p| additions.replication_factor(&t, p)).max().unwrap_or(0);
         let mut row = vec![
             t.name.as_deref().unwrap_or_default().into(),
             t.topic_id.to_string().into(),

@@ -3,7 +3,7 @@
 //! **Invariant:** a log with records is deleted only if this broker has applied the record that removes its replica.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +53,29 @@ impl Replicas {
                 // Its job is queued, so it precedes that of a new log with the same name.
                 self.host.spawn("delete log", deletion);
             }
+        }
+    }
+
+    /// Gives up the log in a failed dir if the balancer has selected another dir for it. The controller keeps the
+    /// replica out of the ISR until this broker reports that dir.
+    pub(super) async fn recreate_if_due(
+        &self,
+        image: &Image,
+        topic: &str,
+        id: PartitionId,
+        registered: &metadata::Partition,
+    ) {
+        if registered.directory(self.node_id) != Some(Uuid::DIRECTORY_LOST)
+            || self.find(id).is_some_and(|present| !self.log_dirs.is_offline(&present.place().log_dir))
+        {
+            return;
+        }
+        let Some(note) = metadata::balancer::move_of(&image.configs, topic, id.partition) else { return };
+        let own = note.recreated().filter(|(broker, _)| *broker == self.node_id);
+        let dir = own.and_then(|(_, path)| self.log_dirs.named(Path::new(path)));
+        if let Some(dir) = dir.filter(|dir| dir.is_usable()) {
+            self.remove(image, id.topic_id, &[id.partition], Removal::SetAside).await;
+            self.log_dirs.select(topic, id.partition, dir);
         }
     }
 

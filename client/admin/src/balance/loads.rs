@@ -106,7 +106,7 @@ impl Loads {
             if !partition.replicas.iter().any(|it| it.broker == report.id && it.disk == Some(report.disk)) {
                 disk.usable_bytes += size;
                 disk.held_bytes += size;
-            } else if report.log.is_future_key || p.adding.contains(&report.id) {
+            } else if report.log.is_future_key || !p.isr.contains(&report.id) {
                 disk.usable_bytes = disk.usable_bytes.saturating_sub(partition.bytes - size);
             }
             if report.log.is_future_key && disk.state == DiskState::Open {

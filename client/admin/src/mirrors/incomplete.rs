@@ -74,9 +74,10 @@ pub async fn settle(
     let found = producers(client, partitions).await?;
     let own_epoch = if own.phase == Phase::Promoting { own.epoch_floor } else { i32::MAX };
     let mut notes = Vec::new();
+    let mut late = Vec::new();
     match own.point_ms.filter(|_| own.cuts) {
         Some(point_ms) => {
-            let late = search(client, &found, point_ms, own_epoch).await?;
+            late = search(client, &found, point_ms, own_epoch).await?;
             notes.extend(cut_note(own, &late));
             if executes {
                 Box::pin(cut(client, own, &late, deadline)).await?;
@@ -88,7 +89,14 @@ pub async fn settle(
     }
     if executes {
         let ends = offsets(client, partitions).await?;
-        notes.extend(lost_markers::complete(client, &producers(client, partitions).await?, &ends).await?);
+        let mut left = producers(client, partitions).await?;
+        for LateCommits { tail, .. } in &late {
+            // The cut has settled these transactions. The state may still prove an earlier commit.
+            for id in tail.undone.keys() {
+                left.0.entry((*id, tail.partition.clone())).and_modify(|it| it.current_txn_start_offset = -1);
+            }
+        }
+        notes.extend(lost_markers::complete(client, &left, &ends).await?);
     } else if found.open().next().is_some() {
         let places = some_of(found.open().map(|(partition, state)| lost_markers::place(partition, state)));
         notes.push(format!(

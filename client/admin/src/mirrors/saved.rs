@@ -87,7 +87,8 @@ pub struct Reader<'a> {
     client: &'a Client,
     scan: Scan,
     replayed: RecordSet,
-    /// A fail-over can save a record as open, and a rejoin as committed.
+    /// A fail-over can save a record as open, and a rejoin with the result of its transaction.
+    decided: RecordSet,
     seen: BTreeMap<Status, RecordSet>,
 }
 
@@ -97,12 +98,15 @@ impl<'a> Reader<'a> {
         topics.retain(|topic| is_saved_topic(topic));
         topics.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
         let scan = Scan { topics, offset: None, batches: Vec::new().into_iter() };
-        let mut receipts = scan.clone();
+        let mut first_pass = scan.clone();
         let mut replayed = RecordSet::default();
-        while let Some((_, records)) = receipts.next(client).await? {
+        let mut decided = RecordSet::default();
+        while let Some((_, records)) = first_pass.next(client).await? {
             records.iter().filter_map(receipt_in).for_each(|(first, end)| replayed.add(&first, end));
+            let origins = records.iter().filter_map(|record| Origin::of(record, SAVED_HEADER));
+            origins.filter(|it| it.status != Status::Open).for_each(|it| decided.add(&it, it.offset + 1));
         }
-        Ok(Reader { client, scan, replayed, seen: BTreeMap::new() })
+        Ok(Reader { client, scan, replayed, decided, seen: BTreeMap::new() })
     }
 
     /// Some records, and the topic in which they are saved. None at the end.
@@ -114,7 +118,7 @@ impl<'a> Reader<'a> {
     fn take(&mut self, mut record: Record) -> Option<SavedRecord> {
         let origin = Origin::of(&record, SAVED_HEADER)?;
         let seen = self.seen.entry(origin.status).or_default();
-        if seen.contains(&origin) {
+        if seen.contains(&origin) || (origin.status == Status::Open && self.decided.contains(&origin)) {
             return None;
         }
         seen.add(&origin, origin.offset + 1);

@@ -41,13 +41,16 @@ struct Moves {
 pub struct Throttle(BTreeMap<Str, Moves>);
 
 impl Throttle {
-    /// Covers both new and running moves, because a topic has one list for all its partitions.
+    /// Covers both new and running moves, because a topic has one list for all its partitions. The balancer has its own
+    /// throttle.
     pub fn new(state: &ClusterState, begins: &Assignment) -> Throttle {
         let targets: BTreeMap<_, _> = begins.iter().map(|(key, target)| (key, target)).collect();
         let mut topics: BTreeMap<Str, Moves> = BTreeMap::new();
         for p in &state.partitions {
             let target = targets.get(&p.key()).copied();
-            if target.is_none() && !p.is_moving() {
+            let is_new =
+                target.is_some_and(|target| !p.is_moved_by_balancer || *target != p.target_replicas());
+            if !is_new && !p.is_moved_by_operator() {
                 continue;
             }
             let moves = topics.entry(p.topic.clone()).or_default();
@@ -142,15 +145,22 @@ fn listed(replicas: &Replicas) -> String {
     words.join(",")
 }
 
-/// Clears the throttles, unless any reassignment is running in the cluster. In that case returns false.
+/// Clears the throttles, unless an operator's reassignment is running. In that case returns false.
 pub async fn clear_if_done<'a>(
     client: &Client,
     topics: impl Iterator<Item = &'a Str>,
     remarks: &mut Remarks,
 ) -> bool {
     match cluster_state::reassignments(client).await {
-        Ok(ongoing) if !ongoing.is_empty() => return false,
-        Ok(_) => clear(client, topics, remarks).await,
+        Ok(ongoing) => {
+            if !ongoing.is_empty() {
+                let of_balancer = crate::balancer::moved_partitions(client).await;
+                if ongoing.keys().any(|key| !of_balancer.contains(key)) {
+                    return false;
+                }
+            }
+            clear(client, topics, remarks).await;
+        }
         Err(why) => remarks.failure(format!("the throttles were not cleared: {}", why.full_message())),
     }
     true

@@ -48,7 +48,10 @@ fn key_of(image: &Image, record: &Record) -> Option<Key> {
     let topic = |id: Uuid| image.topics.by_id(id).map(|topic| Key::new(Kind::Topic, &topic.name));
     match record {
         Record::Topic(it) => Some(Key::new(Kind::Topic, &it.name)),
-        Record::Partition(it) => topic(it.topic_id),
+        // For an existing partition, this record raises the leader epoch.
+        Record::Partition(it) if image.topics.partition(it.topic_id, it.partition_id).is_none() => {
+            topic(it.topic_id)
+        }
         Record::RemoveTopic(it) => topic(it.topic_id),
         Record::Config(it) => Key::of_config(ResourceType(it.resource_type), &it.resource_name, &it.name),
         Record::UserScramCredential(it) => Some(Key::new(Kind::User, &it.name)),

@@ -97,3 +97,27 @@ fn an_explicit_assignment_is_marked_until_its_topic_is_deleted() {
     world.create("t", &[&[1, 2, 3]]);
     assert_eq!(marks(&world), [false, false]);
 }
+
+#[test]
+fn only_an_offline_replica_is_recreated_and_it_is_then_no_eligible_leader() {
+    let mut world = cluster();
+    assert_eq!(world.set_config(2, "t", "min.insync.replicas", "3"), 0);
+    let note =
+        MoveNote { log_dir: Some((2, "/new".to_owned())), purpose: Purpose::Replace, ..note(&[1, 2, 3]) };
+    assert!(!act(&mut world, Action::Start(note.clone())));
+    let mut directories = world.partition("t", 0).directories.clone();
+    directories[1] = Uuid(987_654_321);
+    let failure = protocol::messages::PartitionChangeRecord {
+        topic_id: world.image.topics.id("t").unwrap(),
+        partition_id: 0,
+        isr: Some(vec![1, 3]),
+        eligible_leader_replicas: Some(vec![2]),
+        directories: Some(directories),
+        ..Default::default()
+    };
+    world.apply(&[Record::from(failure)]);
+    let epoch = world.partition("t", 0).leader_epoch;
+    assert!(act(&mut world, Action::Start(note)));
+    let after = world.partition("t", 0);
+    assert!(after.elr.is_empty() && after.leader_epoch > epoch && !after.may_be_in_sync(world.broker(2)));
+}

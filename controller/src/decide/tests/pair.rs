@@ -110,6 +110,20 @@ fn a_primary_from_an_old_backup_waits_and_is_deposed() {
 }
 
 #[test]
+fn a_primary_from_an_old_backup_repeats_no_epoch() {
+    let [mut a, mut b] = paired();
+    let backup = a.image.with(&await_partner(&a.context()));
+    for _ in 0..10 {
+        let used = a.partition("t", 0).leader_epoch;
+        a.image = backup.clone();
+        take(&mut b, &[Step::Learn(state(&a))]);
+        take(&mut a, &[Step::Learn(state(&b))]);
+        take(&mut b, &[Step::Learn(state(&a))]);
+        assert!(a.partition("t", 0).leader_epoch > used);
+    }
+}
+
+#[test]
 fn steps_in_any_order_leave_one_writer_for_each_promotion() {
     for seed in 0..40 {
         let entropy = Entropy::seeded(seed);

@@ -45,7 +45,12 @@ fn a_name_alone_gives_no_owner() {
 
 #[test]
 fn defaults_apply_only_where_they_keep_the_promises() {
-    let defaults = [("log.retention.bytes", "5"), ("log.segment.bytes", "1048576")];
+    let defaults = [
+        ("log.retention.bytes", "5"),
+        ("log.segment.bytes", "1048576"),
+        ("message.max.bytes", "1000"),
+        ("log.message.timestamp.before.max.ms", "1"),
+    ];
     let server = Configs::parse(config::server(), defaults.iter().copied()).expect("they are valid");
     let image = image(&[
         DELIVERY,
@@ -64,6 +69,9 @@ fn defaults_apply_only_where_they_keep_the_promises() {
         ("firehose.f", "retention.ms", "604800000"),
         (SCHEMAS_TOPIC, CLEAN_ELECTIONS.0, "false"),
         (SCHEMAS_TOPIC, CLEANUP_POLICY, "compact"),
+        (SCHEMAS_TOPIC, LATE_RECORDS.0, "3600000"),
+        ("f.dead-letters", "max.message.bytes", "32768"),
+        ("g.dead-letters", "max.message.bytes", "1000"),
         ("limited", "retention.bytes", "7"),
         ("plain", "retention.bytes", "5"),
         ("plain", "segment.bytes", "1048576"),

@@ -45,10 +45,10 @@ impl Pair {
         if self.is_handed_over_by(other) {
             return Some(self.adopting(other, Phase::Primary));
         }
-        // A fail-over takes the number of an unfinished switchover, but has its own epochs.
+        // The epochs also rise when a primary starts, or a fail-over takes the number of an unfinished switchover.
         let is_corrected = other.promotion == self.promotion
             && other.owns_promotion()
-            && other.epoch_floor != self.epoch_floor;
+            && other.epoch_floor > self.epoch_floor;
         if other.promotion > self.promotion || is_corrected {
             return Some(self.adopting(other, if self.phase.copies() { self.phase } else { Phase::Deposed }));
         }

@@ -180,7 +180,8 @@ impl Destination {
                 own.ack_timeout_s.set(180);
                 common.hints.edit().interval_s.set(60);
             }
-            Product::Redshift(_) | Product::Iceberg(_) => {}
+            Product::Redshift(_) => common.retries.edit().duration_s.set(3600),
+            Product::Iceberg(_) => {}
         }
         Destination {
             name: name.to_owned(),

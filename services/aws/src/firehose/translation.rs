@@ -48,6 +48,7 @@ pub(super) fn translate(
         Product::Iceberg(own) => translation.add_iceberg(own),
     }?;
     translation.add_timing()?;
+    translation.add_retries()?;
     translation.add_credentials()?;
     translation.add_source(definition)?;
     translation.note_services_of_aws();
@@ -73,14 +74,29 @@ impl Translation<'_> {
         let hints = if matches!(product, Product::Redshift(_)) { &bucket.hints } else { &common.hints };
         self.settings.set("interval", &format!("{}s", hints.interval_s.within(0..=900)?.max(1)));
         self.settings.set("batch.bytes", &(hints.size_mib.within(1..=128)? << 20));
-        match product {
-            Product::Objects(_) => {}
-            _ if self.is_table() || !self.has_formats_3 => {
+        Ok(())
+    }
+
+    /// A bucket is retried without end, because it also has the error output.
+    fn add_retries(&mut self) -> Result<()> {
+        let Destination { product, common, .. } = self.destination;
+        let retries = match product {
+            Product::Objects(own) => &own.partitioning.retries,
+            _ => &common.retries,
+        };
+        let duration_s = retries.duration_s.given().map(|it| it.within(0..=7200)).transpose()?;
+        if !self.has_formats_3 {
+            if duration_s.is_some() {
                 self.settings.note("RetryOptions has no effect: the stream retries without end");
             }
-            _ => self
-                .settings
-                .set("error.retry.time", &format!("{}s", common.retries.duration_s.within(0..=7200)?)),
+            return Ok(());
+        }
+        let time = format!("{}s", duration_s.unwrap_or(300));
+        if !matches!(product, Product::Objects(_)) {
+            self.settings.set("error.retry.time", &time);
+        }
+        if !self.settings.get("transform").is_empty() {
+            self.settings.set("transform.retry.time", &time);
         }
         Ok(())
     }

@@ -115,7 +115,12 @@ pub(super) async fn describe(request: &Request) -> Result<Value> {
 fn visible<'a>(request: &'a Request, image: &'a Image) -> impl Iterator<Item = &'a str> {
     let names = image.topics.names().keys().map(|name| name.as_str());
     names.filter(|name| {
-        !is_hidden(image, name) && request.user.may(Operation::Describe, Resource::topic(name))
+        // A script that deletes all streams must not delete the records that a stream or mapping has given up.
+        let has_letters = metadata::ownership::delivery_of_dead_letters(name).is_some()
+            && !metadata::ownership::is_created_stream(image, name);
+        !has_letters
+            && !is_hidden(image, name)
+            && request.user.may(Operation::Describe, Resource::topic(name))
     })
 }
 

@@ -64,9 +64,13 @@ fn status(request: &Request, name: &str, status: &str) -> Value {
 fn summary(request: &Request, topic: &Topic) -> Value {
     let mut json = status(request, &topic.name, "ACTIVE");
     json["partitionCount"] = topic.partition_count().into();
-    json["replicationFactor"] = topic.partitions.values().map(|it| it.replicas.len()).min().into();
-    json["outOfSyncReplicaCount"] =
-        topic.partitions.values().map(|it| it.replicas.len() - it.isr.len()).sum::<usize>().into();
+    json["replicationFactor"] = topic.partitions.values().map(|it| it.replication_factor()).min().into();
+    json["outOfSyncReplicaCount"] = topic
+        .partitions
+        .values()
+        .map(|it| it.replication_factor().saturating_sub(it.isr.len()))
+        .sum::<usize>()
+        .into();
     json
 }
 

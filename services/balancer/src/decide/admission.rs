@@ -70,10 +70,11 @@ impl Round<'_> {
                 Some(_) => true,
                 None => false,
             };
-            if is_held {
+            let note = note_of(&one);
+            // A move within a broker begins when the running move has been cancelled.
+            if is_held || is_redirected && note.log_dir.is_some() {
                 continue;
             }
-            let note = note_of(&one);
             let written = layout.partitions[one.partition].traffic.written;
             let is_due = match one.reason.goal() {
                 Goal::Racks => is_settled,
@@ -98,7 +99,7 @@ impl Round<'_> {
         if !self.act(&planned.key, Action::Start(note.clone())) {
             return false;
         }
-        if note.log_dir.is_some() {
+        if note.log_dir.is_some() && note.recreated().is_none() {
             self.decision.dir_moves.insert(planned.key.clone(), planned.placed[0].clone());
         }
         let new = planned.placed.iter().filter(|placed| !note.from.contains(&placed.broker));

@@ -1,7 +1,9 @@
-//! Takes the leaderships from one slow broker, and returns them. The order of the replicas does not change.
+//! Takes the leaderships from one slow broker, and returns them to it or to the preferred rack. The order of the
+//! replicas does not change.
 
 use std::collections::BTreeMap;
 
+use admin::balance::plan::Reason;
 use metadata::Partition;
 use metadata::balancer::{self, Action, Mode, SLOW_BROKER};
 
@@ -44,6 +46,26 @@ impl Round<'_> {
         });
         let message = format!("{reason}: they lead its partitions and balancing waits, until it recovers");
         self.decision.status.obstacles.push(waiting(message, None));
+    }
+
+    /// The planner sees only the order of the replicas, which a restart of the leader does not change.
+    pub(super) fn return_leaders_to_rack(&mut self) {
+        let Situation { image, settings, .. } = self.situation;
+        let Some(rack) = settings.goals.leader_rack.as_deref() else { return };
+        if settings.mode < Mode::Heal
+            || !self.situation.is_settled()
+            || self.decision.status.slow_broker.is_some()
+        {
+            return;
+        }
+        let is_inside = |id| {
+            image.cluster.broker(id).is_some_and(|it| it.is_active() && it.rack.as_deref() == Some(rack))
+        };
+        self.elect(&Reason::LeaderRack.to_string(), |it| {
+            let first = it.preferred_leader();
+            let is_outside = it.has_leader() && !is_inside(it.leader) && !it.is_reassigning();
+            (is_outside && is_inside(first) && it.isr.contains(&first)).then_some(first)
+        });
     }
 
     /// Returns whether any partition needs another leader.

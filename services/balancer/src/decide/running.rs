@@ -6,6 +6,7 @@ use admin::balancer::MoveState;
 use admin::reassignments::log_dirs::Placed;
 use metadata::Partition;
 use metadata::balancer::{self, Action, MoveNote, Purpose};
+use protocol::Uuid;
 use wire::client::NamedPartition;
 
 use super::Round;
@@ -26,6 +27,7 @@ impl Round<'_> {
                 .added()
                 .find(|id| self.situation.is_lost_replica(partition, *id) && !broken.never_redirects);
             let action = match &note.log_dir {
+                Some(_) if note.recreated().is_some() => self.review_recreation(&note, partition),
                 Some((broker, dir)) => self.review_dir_move(&key, &note, partition, *broker, dir),
                 None if !partition.is_reassigning() => Some(Action::Finish(note.clone())),
                 // Any of the replicas may be the only one that has all records.
@@ -55,11 +57,25 @@ impl Round<'_> {
             Some("the topic has opted out".to_owned())
         } else if is_replacement && note.removed().all(|id| partition.isr.contains(&id)) {
             Some("the lost replica is in sync again".to_owned())
+        } else if is_replacement && note.removed().all(|id| self.situation.is_down_on_purpose(id)) {
+            Some("the missing broker is now in maintenance".to_owned())
         } else {
             let mut kept = note.from.iter().filter(|id| note.to.contains(id));
             let lost = kept.find(|id| !is_replacement && self.situation.is_lost_replica(partition, **id));
             lost.map(|id| format!("the lost replica on broker {id} must be replaced first"))
         }
+    }
+
+    /// The old log has been given up, so only another failure ends the move early.
+    fn review_recreation(&self, note: &MoveNote, partition: &Partition) -> Option<Action> {
+        let (broker, dir) = note.recreated()?;
+        if partition.isr.contains(&broker) {
+            return Some(Action::Finish(note.clone()));
+        }
+        let is_starting =
+            partition.directory(broker) == Some(Uuid::DIRECTORY_LOST) && self.reports.is_working(broker, dir);
+        (self.situation.is_lost_replica(partition, broker) && !is_starting && partition.has_leader())
+            .then(|| cancel(note, format!("the new replica on broker {broker} is lost")))
     }
 
     fn review_dir_move(

@@ -1,4 +1,4 @@
-//! Decisions without statistics. `tests/tests/sim/balancer` has those that need running brokers.
+//! Decisions without statistics. `tests/tests/sim/self_healing` has those that need running brokers.
 
 use host::Instant;
 use metadata::features::{METADATA_VERSION, WEIR_VERSION};

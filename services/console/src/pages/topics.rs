@@ -99,6 +99,16 @@ async fn uses(visit: &Visit, topic: &Topic, command: &str) -> Result<Markup, Pro
     })
 }
 
+/// It omits the replicas that a reassignment is adding, which a metadata response does not mark.
+pub(super) fn replication_factor(
+    image: &metadata::Image,
+    topic: &str,
+    partition: &MetadataResponsePartition,
+) -> usize {
+    let known = image.topics.by_name(topic).and_then(|topic| topic.partition(partition.partition_index));
+    known.map_or(partition.replica_nodes.len(), |known| known.replication_factor())
+}
+
 /// The state of a partition, or of the worst partition of a topic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Health {
@@ -108,10 +118,10 @@ enum Health {
 }
 
 impl Health {
-    fn of(partition: &MetadataResponsePartition) -> Health {
+    fn of(partition: &MetadataResponsePartition, replication_factor: usize) -> Health {
         match partition.leader_id {
             ..0 => Health::Offline,
-            _ if partition.isr_nodes.len() < partition.replica_nodes.len() => Health::UnderReplicated,
+            _ if partition.isr_nodes.len() < replication_factor => Health::UnderReplicated,
             _ => Health::InSync,
         }
     }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use host::Entropy;
 use serde_json::json;
 
-use self::retry_limit::RetryLimit;
+pub(crate) use self::retry_limit::{BATCH_EXPIRED, RetryLimit};
 use super::objects;
 use super::payload::batch_id;
 use super::template::Template;
@@ -27,7 +27,7 @@ settings! { SETTINGS;
         "The value of `!{error}` for records that the destination rejects.";
     RETRY_TIME: Seconds = Seconds(0..=7200), "error.retry.time", Operation,
         "With `error.output`: after this time, the records of a failing request are rejected. The default is to retry \
-         without end. Not for tables and upserts.";
+         without end. Not for PostgreSQL, ClickHouse and upserts.";
     BACKUP: Text = Text, "backup.output", Output,
         "With `error.output`: the URL of an object store that gets all values, as they were before the transform.";
     BACKUP_PREFIX: Text = Text, "backup.prefix", Output, "The `prefix` of those objects.";

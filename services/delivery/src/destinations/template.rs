@@ -164,6 +164,9 @@ impl Template {
                                 "the field {field:?} is nested and cannot be a name"
                             )));
                         }
+                        Some(value @ (Value::Number(_) | Value::Double(_))) if self.has_firehose_rules() => {
+                            without_final_zeros(&value.text()).to_owned().into()
+                        }
                         Some(value) => value.text(),
                     };
                     if text.len() > VALUE_BYTES_MAX {
@@ -186,6 +189,12 @@ impl Template {
         }
         Ok(())
     }
+}
+
+/// Firehose has jq 1.6, which prints `1.50` as `1.5` and `1.0` as `1`.
+fn without_final_zeros(number: &str) -> &str {
+    let ends_with_fraction = number.contains('.') && !number.contains(['e', 'E']);
+    if ends_with_fraction { number.trim_end_matches('0').trim_end_matches('.') } else { number }
 }
 
 fn parse_time(mut pattern: &str, is_java: bool, parts: &mut Vec<Part>) -> Result<(), TemplateError> {

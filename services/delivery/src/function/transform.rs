@@ -19,7 +19,8 @@ use super::{CallError, Handler};
 use crate::batch::Record;
 use crate::destination::{Context, Failure};
 use crate::destinations::guid;
-use crate::options::{Choice, Number, Options, SettingError, Text, settings};
+use crate::destinations::objects::HAS_FIREHOSE_RULES;
+use crate::options::{Choice, Number, Options, Seconds, SettingError, Text, settings};
 
 settings! { SETTINGS;
     TRANSFORM: Text = Text, "transform", Operation,
@@ -32,6 +33,8 @@ settings! { PART_SETTINGS;
         "The size of an event. Each task makes one call at a time.";
     RETRIES: Number = Number(0..=300), "retries" = "3", Operation,
         "Calls after a failed one. Then its records are rejected.";
+    RETRY_TIME: Seconds = Seconds(0..=7200), "retry.time", Operation,
+        "Records are rejected if the function is unreachable for this time. The default is to wait without end.";
     EVENT: Choice<bool> = Choice(&[("direct", false), ("msk", true)]), "event" = "direct", Operation,
         "`msk` is for a function that expects `kafkaRecordValue` instead of `data`.";
     DELIVERY_ARN: Text = Text, "delivery.arn", Operation, "The `deliveryStreamArn` of events, and their region.";
@@ -85,8 +88,11 @@ pub struct Transform {
     has_msk_events: bool,
     /// Set if records have `kinesisRecordMetadata`.
     stream: Option<Stream>,
+    /// A partition key that is null counts as missing. Otherwise it is the text `null`.
+    omits_null_keys: bool,
     event_bytes: usize,
     retries: u64,
+    pub(crate) retry_time: Option<Duration>,
 }
 
 #[derive(Deserialize)]
@@ -112,12 +118,13 @@ struct Metadata {
 }
 
 impl Returned {
-    fn verdict(self) -> Verdict {
+    fn verdict(self, omits_null_keys: bool) -> Verdict {
         let operation = self.metadata.as_ref().and_then(|it| it.otf_metadata.as_ref()?["operation"].as_str());
         if self.result == "Ok" && operation.is_some_and(|it| !it.eq_ignore_ascii_case("insert")) {
             return failed("has returned an operation other than insert in otfMetadata");
         }
-        let keys = self.metadata.and_then(|it| it.partition_keys).unwrap_or_default();
+        let mut keys = self.metadata.and_then(|it| it.partition_keys).unwrap_or_default();
+        keys.retain(|_, key| !(omits_null_keys && key.is_null()));
         let text = |(name, key): (String, Value)| {
             (name, key.as_str().map_or_else(|| key.to_string(), str::to_owned))
         };
@@ -145,7 +152,7 @@ fn record_id(record: &Record) -> String {
 }
 
 /// By record id.
-fn read_verdicts(body: &[u8]) -> Result<BTreeMap<String, Verdict>, CallError> {
+fn read_verdicts(body: &[u8], omits_null_keys: bool) -> Result<BTreeMap<String, Verdict>, CallError> {
     let response: Response = serde_json::from_slice(body).map_err(|why| {
         CallError::Failed(format!(
             "its response is not JSON with records, recordId and result (column {})",
@@ -155,7 +162,9 @@ fn read_verdicts(body: &[u8]) -> Result<BTreeMap<String, Verdict>, CallError> {
     let mut verdicts = BTreeMap::new();
     for record in response.records {
         let entry = verdicts.entry(record.record_id.clone());
-        entry.and_modify(|it| *it = failed("has returned the recordId twice")).or_insert(record.verdict());
+        entry
+            .and_modify(|it| *it = failed("has returned the recordId twice"))
+            .or_insert(record.verdict(omits_null_keys));
     }
     Ok(verdicts)
 }
@@ -164,10 +173,11 @@ impl Transform {
     /// Takes the setting `transform`, and those that start with it. It does no I/O.
     pub fn open(options: &mut Options, context: &Context) -> Result<Option<Transform>, SettingError> {
         let Some(url) = options.find(&TRANSFORM)? else { return Ok(None) };
+        let omits_null_keys = options.peek(&HAS_FIREHOSE_RULES)? == Some(true);
         let mut own = options.part(SETTING);
         let opened = Remote::open(&url, &mut own, context)
             .and_then(|it| Transform::new(&context.name, Box::new(it), own));
-        opened.map(Some).map_err(|why| why.within(SETTING))
+        opened.map(|it| Some(Transform { omits_null_keys, ..it })).map_err(|why| why.within(SETTING))
     }
 
     /// The names in `options` lack the prefix.
@@ -187,8 +197,10 @@ impl Transform {
                 .find(&DELIVERY_ARN)?
                 .unwrap_or_else(|| arn("firehose", &format!("deliverystream/{name}"))),
             has_msk_events: options.get(&EVENT)?,
+            omits_null_keys: false,
             event_bytes: options.get(&BYTES)? as usize,
             retries: options.get(&RETRIES)?,
+            retry_time: options.find(&RETRY_TIME)?,
         };
         options.finish().map(|()| transform)
     }
@@ -247,7 +259,12 @@ impl Transform {
         loop {
             let id = guid(kafka.host.entropy().u128());
             let event = self.event(&id, cluster_arn(&kafka.cluster.view()), records);
-            match self.handler.call(&id, event.into()).await.and_then(|body| read_verdicts(&body)) {
+            match self
+                .handler
+                .call(&id, event.into())
+                .await
+                .and_then(|body| read_verdicts(&body, self.omits_null_keys))
+            {
                 Err(CallError::Failed(_)) if retries.next().is_some() => {
                     kafka.host.clock().sleep(backoff.next_wait()).await
                 }
@@ -311,9 +328,10 @@ mod tests {
             {"recordId": "g", "result": "Dropped"},
             {"recordId": "g", "result": "Dropped"},
         ]});
-        let verdicts: Vec<_> = read_verdicts(body.to_string().as_bytes()).unwrap().into_values().collect();
+        let verdicts: Vec<_> =
+            read_verdicts(body.to_string().as_bytes(), true).unwrap().into_values().collect();
         assert_eq!(verdicts[..3], [Verdict::Value("k".into()), Verdict::Value("k".into()), Verdict::Dropped]);
         assert_eq!(verdicts.iter().filter(|it| matches!(it, Verdict::Failed(_))).count(), 4);
-        assert!(read_verdicts(b"null").is_err());
+        assert!(read_verdicts(b"null", true).is_err());
     }
 }

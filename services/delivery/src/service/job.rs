@@ -194,6 +194,7 @@ impl Run {
         let version = stored.version();
         let task = Task {
             version,
+            failover: stored.failover,
             status: self.status.clone(),
             budget: self.budget.clone(),
             gate: Arc::clone(&self.gate),

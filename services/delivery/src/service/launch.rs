@@ -166,7 +166,6 @@ impl Launch {
         let task = Task {
             transform,
             schemas: Some(schemas),
-            failover: stored.failover,
             ..Task::new(task::connections(&owner), definition, destination)
         };
         let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };

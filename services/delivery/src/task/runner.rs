@@ -37,6 +37,7 @@ use super::tables::Tables;
 use super::{Status, Step, TaskError};
 use crate::decoding::Decoding;
 use crate::destination::Destination;
+use crate::destinations::error_output::RetryLimit;
 use crate::function::Function;
 
 pub(super) const LOG_TARGET: &str = module_path!();
@@ -74,6 +75,7 @@ pub(super) struct Runner {
     /// See `Task::gate`.
     running_batch: Option<OwnedRwLockReadGuard<()>>,
     backoff: Backoff,
+    transform_limit: Option<RetryLimit>,
     /// The error of an unavailable partition, which outlasts the batches of the others.
     partition_error: Option<TaskError>,
     /// When the record of each stopped partition is tried again. A missing partition is due.
@@ -124,6 +126,11 @@ impl Runner {
             stored: Progress::default(),
             running_batch: None,
             backoff: Backoff::new(task.kafka.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX),
+            transform_limit: task
+                .transform
+                .as_ref()
+                .and_then(|it| it.retry_time)
+                .map(|time| RetryLimit::new(&task.kafka.host, time)),
             partition_error: None,
             retry_at: BTreeMap::new(),
             closed_at: now,

@@ -42,3 +42,20 @@ fn the_filter_and_the_handler_get_decoded_records_and_failures_keep_their_bytes(
     rig.await_offsets("weir.delivery.d", [5, 0]);
     assert_eq!(server.await_seen(1), as_json);
 }
+
+#[test]
+fn protobuf_and_json_schema_are_decoded_and_filtered() {
+    let registry = format!("weir.registry.address=127.0.0.1:{}", free_port());
+    let Some(rig) = Rig::start(&[LOOPBACK, &registry]) else { return };
+    for (format, text) in
+        [("protobuf", r#"syntax = "proto3"; message M { int32 n = 1; }"#), ("json", r#"{"type":"object"}"#)]
+    {
+        let schema = rig.state.path().join(format);
+        std::fs::write(&schema, text).unwrap();
+        rig.cli.run(&format!("schema register {format} {} --format {format}", schema.display())).out();
+    }
+    rig.produce(0, &["\0\0\0\0\x01\0\x08\x31", "\0\0\0\0\x01\0\x08\x30"]);
+    rig.produce(0, &["\0\0\0\0\x02{\"n\":49}", "\0\0\0\0\x02{\"n\":48}"]);
+    let function = rig.run_with(&format!("--decode value --filter {FILTER}"), "python decoded");
+    assert_eq!(function.await_seen(2), [r#"JSON b'{"n":48}'"#; 2]);
+}

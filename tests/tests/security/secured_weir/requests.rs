@@ -111,6 +111,24 @@ fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_deliveries() {
 }
 
 #[test]
+fn the_balancer_needs_only_cluster_action_for_log_directories() {
+    for operation in ["ClusterAction", "Create"] {
+        let node =
+            Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
+        let are_refused = |client_id: &str| {
+            let body = json!({"dirs": [{"path": "/none", "topics": [{"name": "t", "partitions": [0]}]}]});
+            let altered = send(&node, client_id, (ApiKey::AlterReplicaLogDirs, 2), &body);
+            let described = send(&node, client_id, (ApiKey::DescribeLogDirs, 3), &json!({"topics": []}));
+            [altered["results"][0]["partitions"][0]["errorCode"] == 31, described["errorCode"] == 31]
+        };
+        let allow = format!("acl add --allow-principal User:ANONYMOUS --operation {operation} --cluster");
+        weir(&node.bootstrap(), allow.as_str()).out();
+        WAIT.until("other clients are refused", || are_refused("other") == [true; 2]);
+        assert_eq!(are_refused("weir-balancer"), [operation != "ClusterAction"; 2]);
+    }
+}
+
+#[test]
 fn a_consumer_group_is_hidden_from_a_user_who_may_not_describe_its_topics() {
     let node =
         Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);

@@ -54,6 +54,46 @@ fn only_the_replicas_of_a_failed_disk_are_replaced() {
 }
 
 #[test]
+fn three_brokers_recreate_the_replicas_of_a_failed_disk_on_another_disk() {
+    let mut rig = start(3);
+    let before = rig.assignment();
+    rig.set("bytes.per.second", "3000");
+    rig.fail_log_dir(11);
+    rig.until("healing starts", Rig::is_moving);
+    rig.pass(LOST_AFTER);
+    let status = rig.status();
+    assert!(status.state() == "moving" && status.bytes_left > Some(100_000), "{status:?}");
+    rig.set("bytes.per.second", "1000000");
+    rig.until("it has healed", Rig::is_whole);
+    assert_eq!(rig.assignment(), before);
+    rig.bounce(11, SECOND);
+    rig.set("leader.rack", "r2");
+    rig.until("the new logs lead", |rig| rig.led_by(11) == before.len());
+    rig.assert_has_all_records();
+}
+
+#[test]
+fn a_late_maintenance_cancels_the_moves() {
+    let mut rig = start(6);
+    start_slow_healing(&mut rig);
+    let before = rig.replicas_on(11);
+    let operator = rig.admin("node");
+    rig.run(async move { begin_maintenance(&operator, &[11], 3600 * SECOND).await.unwrap() });
+    rig.pass(LOST_AFTER);
+    assert!(!rig.is_moving() && rig.replicas_on(11) == before);
+}
+
+#[test]
+fn an_operators_move_to_a_lost_broker_raises_the_alert() {
+    let mut rig = start(4);
+    rig.cluster.crash(14, CrashKind::Power);
+    rig.until("it has healed", |rig| rig.replicas_on(14) == 0 && rig.is_whole());
+    rig.reassign(BULK, 0, &[14, 12, 13]);
+    rig.until_obstacle("an operator is moving");
+    assert!(rig.status().is_blocked());
+}
+
+#[test]
 fn a_returning_broker_cancels_the_moves() {
     let mut rig = start(6);
     let before = rig.assignment();

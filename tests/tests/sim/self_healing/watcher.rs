@@ -49,7 +49,8 @@ impl Watcher {
             if known.get(&key) != Some(&note) {
                 let is_lost = |id| now - self.whole_at[&id] + STEP >= LOST_AFTER;
                 assert!(
-                    note.purpose != Purpose::Replace || note.removed().any(is_lost),
+                    note.purpose != Purpose::Replace
+                        || note.removed().chain(note.recreated().map(|(id, _)| id)).any(is_lost),
                     "{NEEDLESS}: {key:?} {note:?}"
                 );
                 self.started.push((key, note));

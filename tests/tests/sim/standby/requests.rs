@@ -1,7 +1,10 @@
 //! Single requests before and after a promotion: sequence gaps, saved records, referrals and members of groups.
 
+use admin::groups::offsets;
 use admin::mirrors::saved::{self, Status};
 use client::consumer::data_batches;
+use client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
+use metadata::pair::calls::{Call, Change, Step, reply_in};
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::ids::ProducerId;
 use protocol::messages::{
@@ -47,11 +50,43 @@ impl Sites {
         written.map(|it| it.unwrap().base_offset).map_err(|error| error.code().unwrap())
     }
 
+    /// Commits a record in the first cluster, and moves the group `g` behind its marker.
+    fn commit_and_consume(&self, value: &'static [u8]) {
+        let client = self.admin(0);
+        self.run(async move {
+            let transaction =
+                Some(TransactionOptions { transactional_id: TOPIC.into(), timeout: 10 * SECOND });
+            let options = ProducerOptions { transaction, ..Default::default() };
+            let mut producer = Producer::new(&client.host, &client.cluster, options).await.unwrap();
+            let record = NewRecord {
+                timestamp_ms: client.host.clock().wall_ms(),
+                key: None,
+                value: Some(value),
+                headers: &[],
+            };
+            let ticket = producer.send(&TOPIC.into(), 0, record).await.unwrap();
+            producer.commit().await.unwrap();
+            let end = ticket.offset().await.unwrap().unwrap() + 2;
+            let position = offsets::plain([((TOPIC.into(), 0), end)].into());
+            offsets::commit(&client, "g", &position, &client.topic_names().await.unwrap()).await.unwrap();
+        });
+        self.pass(2 * SECOND);
+    }
+
     fn numbers(&self, site: usize) -> Vec<i32> {
         let cluster = self.admin(site).cluster;
         let options = FetchOptions { read_committed: true, ..Default::default() };
-        let fetched = self.run(async move { cluster.fetch(&TOPIC.into(), 0, 0, options).await }).unwrap();
-        let batches = data_batches(&fetched, true).unwrap().0;
+        let batches = self.run(async move {
+            let mut all = Vec::new();
+            let mut next = Some(0);
+            while let Some(offset) = next {
+                let fetched = cluster.fetch(&TOPIC.into(), 0, offset, options).await.unwrap();
+                let (batches, end) = data_batches(&fetched, true).unwrap();
+                all.extend(batches);
+                next = end;
+            }
+            all
+        });
         let records = batches.iter().flat_map(|batch| batch.records(1 << 20).unwrap());
         records.map(|it| String::from_utf8_lossy(&it.unwrap().value.unwrap()).parse().unwrap()).collect()
     }
@@ -163,4 +198,25 @@ fn the_old_primary_refers_clients_and_members_of_all_types_join_again() {
     sites.pass(SECOND);
     assert_eq!(sites.heartbeat(&old, epoch).0, ErrorCode::UnknownMemberId, "its session has ended");
     assert_eq!(sites.finish().broken, Vec::<String>::new());
+}
+
+#[test]
+fn a_cut_saves_the_later_transactions_and_moves_groups_back() {
+    let sites = Sites::start_quiet();
+    sites.create_topic(TOPIC, 1);
+    sites.commit_and_consume(b"1");
+    let point_ms = Some(sites.world().host().clock().wall_ms() - 1000);
+    sites.commit_and_consume(b"2");
+    sites.commit_and_consume(b"3");
+    sites.pass(5 * SECOND);
+    sites.lose_primary(Disaster::PowerLoss);
+
+    let begin = Change::of(&sites.states()[1], Step::BeginPromotion { point_ms, cuts: true });
+    reply_in(&sites.call_at(sites.address(1), 0, Call::Change(Box::new(begin)).request())).unwrap();
+    sites.execute(Command::Failover, None);
+    assert_eq!(sites.numbers(1), [1]);
+    assert_eq!(Vec::from_iter(sites.saved_values()), ["2", "3"]);
+    let client = sites.admin(1);
+    let committed = sites.run(async move { offsets::committed(&client, "g").await }).unwrap();
+    assert_eq!(Vec::from_iter(committed.into_values()), [3]);
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
+use admin::reassignments::additions::Additions;
 use admin::wait_limit::Deadline;
 use admin::words::format_bytes;
 use admin::words::name_some;
@@ -32,7 +33,8 @@ enum Lacks {
     },
 }
 
-/// Waits until all replicas of the broker are in sync, and returns their number.
+/// Waits until all replicas of the broker are in sync, and returns their number. A move to it can take hours, and is not
+/// awaited.
 pub async fn until_in_sync(
     client: &Client,
     id: i32,
@@ -71,8 +73,14 @@ async fn check_recovered(client: &Client, id: i32) -> Result<usize, Lacks> {
     }
     let state =
         ClusterState::read(client, None, Some(id)).await.map_err(|why| Lacks::Response(why.into()))?;
-    let replicas = state.replicas_of(id).count();
-    let out: Vec<PartitionState> = state.replicas_of(id).filter(|p| !p.isr.contains(&id)).cloned().collect();
+    let in_sync = state.replicas_of(id).filter(|p| p.isr.contains(&id)).count();
+    let mut out: Vec<PartitionState> =
+        state.replicas_of(id).filter(|p| !p.isr.contains(&id)).cloned().collect();
+    if !out.is_empty() {
+        let additions = Additions::read(client).await;
+        out.retain(|p| !additions.contains(&p.key(), id));
+    }
+    let replicas = in_sync + out.len();
     if out.is_empty() { Ok(replicas) } else { Err(Lacks::Sync { out, replicas }) }
 }
 

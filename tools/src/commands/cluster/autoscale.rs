@@ -101,7 +101,8 @@ async fn follow(client: &Client, args: &AutoscaleArgs) {
 async fn round(client: &Client, args: &AutoscaleArgs) -> Result<Step, String> {
     let set = StatefulSet::read(&client.host, &args.stateful_set).await.map_err(|error| error.to_string())?;
     let status = balancer::status(client).await?;
-    if status.mode != Mode::Balance {
+    let is_paused = status.mode != Mode::Balance;
+    if is_paused && set.draining().is_none() {
         return Ok(Step::Wait("weir.balancer.mode is not balance, so new brokers would stay empty"));
     }
     let mut state = ClusterState::without_configs(client, None).await?;
@@ -111,7 +112,8 @@ async fn round(client: &Client, args: &AutoscaleArgs) -> Result<Step, String> {
     let pods = Pods {
         first_id: set.first_id(),
         present: set.replicas(),
-        wanted: status.wanted_brokers.map(pods_for),
+        // A pause cancels the drain, whose cordon and throttle would otherwise stay.
+        wanted: if is_paused { Some(set.replicas()) } else { status.wanted_brokers.map(pods_for) },
         max: pods_for(u32::MAX),
         draining: set.draining(),
         is_settled: set.is_settled() && status.maintenance.is_empty(),
@@ -175,6 +177,11 @@ async fn take(client: &Client, set: &StatefulSet, state: &ClusterState, step: St
 /// Starts the missing moves. It changes nothing unless every replica can move within its rack.
 async fn drain(client: &Client, set: &StatefulSet, id: i32) -> Result<(), String> {
     let mut cluster = Balance::read(client, &[id]).await?;
+    if let Some(p) = cluster.state.replicas_of(id).find(|p| p.replicas.len() < p.min_isr) {
+        return Err(format!(
+            "{p} has fewer replicas than min.insync.replicas, so a move would stop its producers"
+        ));
+    }
     let enabled = configs::of_all_topics(client, ENABLE).await?;
     for partition in &mut cluster.loads.layout.partitions {
         let opts_out =

@@ -36,7 +36,7 @@ pub(super) async fn run(
     args: &ReassignArgs,
 ) -> Result<Output, String> {
     let mut state = ClusterState::read(client, None, None).await?;
-    state.add_reassignments(client).await?;
+    state.add_moves(client).await?;
     if args.list {
         return follow::moving(client, wait_limit, &state, None, args.wait).await;
     }
@@ -280,7 +280,7 @@ async fn show(
 }
 
 fn refuse_company(state: &ClusterState, additional: bool) -> Result<(), String> {
-    let mut under_way = state.partitions.iter().filter(|p| p.is_moving());
+    let mut under_way = state.partitions.iter().filter(|p| p.is_moved_by_operator());
     match under_way.next() {
         Some(one) if !additional => Err(format!(
             "other reassignments are in progress (e.g. {one}): wait for them with `weir partition reassign \

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use admin::client::{Client, check_code, to_message};
 use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
 use admin::ownership;
+use admin::reassignments::additions::Additions;
 use protocol::messages::DescribeTopicPartitionsRequest;
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -47,11 +48,13 @@ pub(super) async fn run(client: &Client, names: &[String], filter: Filter) -> Re
     let configs = own_configs(client, all_names, &mut output).await?;
     note_services(client, names, &mut output).await;
     let storage = Box::pin(Storage::read(client, &topics)).await;
+    let additions =
+        if filter.under_replicated { Additions::of(client, &topics).await } else { Additions::default() };
     let mut table = Output::new(COLUMNS).with_optional(TIER_COLUMNS);
     for topic in &topics {
         let name = topic.name.clone().unwrap_or_default();
         for p in &topic.partitions {
-            let is_under_replicated = p.isr_nodes.len() < p.replica_nodes.len();
+            let is_under_replicated = p.isr_nodes.len() < additions.replication_factor(topic, p);
             if filter.under_replicated && !is_under_replicated || filter.unavailable && p.leader_id >= 0 {
                 continue;
             }

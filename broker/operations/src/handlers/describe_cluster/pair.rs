@@ -12,6 +12,8 @@ use wire::{Context, Operation, Resource};
 
 use crate::server::BrokerServer;
 
+const LOG_TARGET: &str = "broker::handlers::describe_cluster::pair";
+
 pub(super) async fn handle(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Bytes {
     if let Some(call) = ObjectCall::decode(call) {
         return Box::pin(broker.mirrors.serve_objects(&broker.mirror_context(), cx, call)).await;
@@ -29,8 +31,7 @@ async fn reply(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Reply {
             change_pair(&broker.mirror_context(), change).await?;
             let report = status(broker, &broker.metadata.applied());
             if !change.only_validates && !matches!(change.step, Step::Read) {
-                let state = report.pair.as_ref().map_or("unpaired", |pair| pair.phase.name());
-                tracing::info!(principal = %cx.principal, state, "changed the state of the pair");
+                log_change(broker, cx, &report);
             }
             report
         }
@@ -39,6 +40,20 @@ async fn reply(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Reply {
         }
     };
     Ok(vec![report])
+}
+
+fn log_change(broker: &BrokerServer, cx: &Context, report: &Report) {
+    let state = report.pair.as_ref().map_or("unpaired", |pair| pair.phase.name());
+    tracing::info!(target: LOG_TARGET, principal = %cx.principal, state, "changed the state of the pair");
+    if let Some(log) = &broker.config.audit_log {
+        let details = [("state", state)].into_iter().collect();
+        log.service_change(
+            (cx.listener().name.as_str(), "ChangePair"),
+            &cx.principal,
+            cx.client_ip(),
+            details,
+        );
+    }
 }
 
 /// A relayed call needs the same permission in both clusters: here of the caller, and there of the mirror's user.

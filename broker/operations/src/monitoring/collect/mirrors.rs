@@ -57,14 +57,13 @@ pub(super) fn write(sources: &BrokerSources, pages: &mut Pages) {
     for status in &statuses {
         pages.sample(&[("mirror", &status.name)], flag(!status.failure.is_empty()));
     }
+    let image = sources.logs.metadata.applied();
     pages.family(&names::MIRROR_INCOMPLETE);
     for status in &statuses {
-        pages.sample(
-            &[("mirror", &status.name)],
-            flag(!status.refused.is_empty() || !status.access_obstacle.is_empty()),
-        );
+        let is_outdated = image.configs.pair_of(&status.name).is_some() && !status.failure.is_empty();
+        let has_gaps = !status.refused.is_empty() || !status.access_obstacle.is_empty();
+        pages.sample(&[("mirror", &status.name)], flag(is_outdated || has_gaps));
     }
-    let image = sources.logs.metadata.applied();
     pages.family(&names::MIRROR_POSSIBLE_LOSS);
     for status in &statuses {
         let pair = image.configs.pair_of(&status.name);

@@ -113,6 +113,17 @@ impl Planning<'_> {
         Some(Slot { broker, disk, state: ReplicaState::InSync })
     }
 
+    /// The place for a lost replica on another disk of its broker.
+    pub(super) fn recreation(&self, at: usize, position: usize) -> Option<Slot> {
+        let Slot { broker, state, .. } = *self.slots[at].get(position)?;
+        if !self.goals.may_recreate || state != ReplicaState::Lost || !self.shares(broker) {
+            return None;
+        }
+        let disk =
+            [Fill::Comfortable, Fill::Utmost].into_iter().find_map(|fill| self.disk_for(at, broker, fill))?;
+        Some(Slot { broker, disk: Some(disk), state: ReplicaState::InSync })
+    }
+
     /// Among the disks with room, the one that has the records, or else the emptiest.
     fn disk_for(&self, at: usize, broker: usize, fill: Fill) -> Option<usize> {
         let bytes = self.partitions[at].bytes as f64;

@@ -145,6 +145,8 @@ pub struct Goals {
     pub leader_rack: Option<String>,
     /// Skips `Goal::Even` while any statistics are missing.
     pub waits_for_statistics: bool,
+    /// A lost replica may start again on another disk of its broker. Kafka's protocol has no request for that.
+    pub may_recreate: bool,
 }
 
 impl Goals {
@@ -156,6 +158,7 @@ impl Goals {
             disk_percent_max: 80,
             leader_rack: None,
             waits_for_statistics: true,
+            may_recreate: false,
         }
     }
 }

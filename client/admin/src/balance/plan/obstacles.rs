@@ -55,7 +55,8 @@ impl Planning<'_> {
         if self.awaits_statistics() {
             causes.push((Goal::Even, Cause::MissingStatistics));
         }
-        if self.is_deferred.get() {
+        let recreates = |at: usize| self.slots[at].iter().any(|slot| self.is_recreated(at, slot));
+        if self.is_deferred.get() || (0..self.slots.len()).any(recreates) {
             causes.push((self.goals.up_to, Cause::Deferred));
         }
         for measure in EVEN_MEASURES.into_iter().filter(|_| self.may_level()) {

@@ -149,7 +149,7 @@ impl fmt::Display for Cause {
             Cause::Offline { broker } => write!(
                 f,
                 "replicas on broker {broker} stay offline, because no other broker can take them: add a broker, or \
-                 restart broker {broker} with working disks"
+                 restart broker {broker} with working disks; the balancer recreates them if its other disks have room"
             ),
             Cause::NoRoom => write!(
                 f,
@@ -160,7 +160,8 @@ impl fmt::Display for Cause {
             }
             Cause::Excluded => write!(
                 f,
-                "replicas are not replaced, because their topic opts out or an operator is moving them"
+                "replicas are not replaced, because their topic opts out or an operator is moving them; `weir partition \
+                 reassign TOPIC --cancel` ends a move whose target is lost"
             ),
             Cause::NoBrokerInRack => {
                 write!(f, "no broker can take a replica in the rack that needs it: start or add one there")

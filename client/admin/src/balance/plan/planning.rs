@@ -156,6 +156,13 @@ impl<'a> Planning<'a> {
         slot.state == ReplicaState::Lost || self.brokers[slot.broker].part == Part::Leaves
     }
 
+    /// Whether the plan has put a lost replica on another disk of its broker.
+    pub(super) fn is_recreated(&self, at: usize, slot: &Slot) -> bool {
+        self.goals.may_recreate
+            && slot.state != ReplicaState::Lost
+            && self.before[at].iter().any(|old| old.state == ReplicaState::Lost && old.broker == slot.broker)
+    }
+
     pub(super) fn may_lead(&self, slot: &Slot) -> bool {
         slot.state == ReplicaState::InSync && self.shares(slot.broker)
     }
@@ -180,7 +187,7 @@ impl<'a> Planning<'a> {
         partition.freedom != Freedom::Fixed
             && partition.removing.is_empty()
             && self.has_source(at)
-            && !self.slots[at].iter().any(|slot| self.must_replace(slot))
+            && !self.slots[at].iter().any(|slot| self.must_replace(slot) || self.is_recreated(at, slot))
     }
 
     /// The lasting replicas in the rack of `broker`, without the one at `position`.
@@ -222,7 +229,8 @@ impl<'a> Planning<'a> {
         let partition = &self.partitions[at];
         let placed = |slot: &Slot| {
             let broker = &self.brokers[slot.broker];
-            let disk = slot.disk.filter(|disk| broker.disks.len() > 1 && self.is_new_on_disk(at, *disk))?;
+            let is_chosen = |disk: usize| broker.disks.len() > 1 && self.is_new_on_disk(at, disk);
+            let disk = slot.disk.filter(|disk| is_chosen(*disk) || self.is_recreated(at, slot))?;
             Some(Placed {
                 key: partition.key.clone(),
                 broker: broker.id,

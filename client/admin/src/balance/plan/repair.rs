@@ -58,7 +58,14 @@ impl Planning<'_> {
             Some((ReplicaState::Lost, broker)) => Reason::LostReplica { broker: broker.id },
             Some(_) => return false,
         };
-        let Some(new) = self.best_target(at, position, Fill::Utmost, |_| true) else { return false };
+        // Another broker wins a tie, because this one has lost a disk.
+        let places = self
+            .best_target(at, position, Fill::Utmost, |_| true)
+            .into_iter()
+            .chain(self.recreation(at, position));
+        let Some(new) = places.min_by_key(|slot| self.neighbours(at, position, slot.broker)) else {
+            return false;
+        };
         self.change(at, reason, |slots| match slots.get_mut(position) {
             Some(slot) => *slot = new,
             None => slots.push(new),

@@ -68,6 +68,9 @@ fn applied(before: &Layout, plan: &Plan) -> Layout {
             let present = old.replicas.iter().find(|replica| replica.broker == *id).copied();
             let mut replica = present.unwrap_or(Replica { disk: Some(0), ..Replica::on(*id) });
             if let Some(placed) = step.placed.iter().find(|placed| placed.broker == *id) {
+                if replica.state == ReplicaState::Lost {
+                    replica.state = ReplicaState::InSync;
+                }
                 replica.disk = before.brokers[*id as usize - 1]
                     .disks
                     .iter()

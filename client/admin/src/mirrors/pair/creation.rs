@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use metadata::pair::Pair;
 use metadata::pair::calls::{Call, Change, Creation, Failure, Report, Step};
+use metadata::pair::{Pair, SAVED_TOPIC_PREFIX};
 
 use super::progress::Progress;
 use super::side::Side;
@@ -13,9 +13,6 @@ use crate::{AdminError, Client};
 /// Unlike the target of a migration, a standby gets everything by default.
 const DEFAULTS: [(&str, &str); 4] =
     [("sync.acls", "true"), ("sync.client.quotas", "true"), ("groups.exclude", ""), ("topics.exclude", "")];
-
-/// Both clusters keep the saved records, whichever topics the user selects.
-const SAVED_TOPICS: &str = ",_weir_saved_[0-9]+";
 
 /// The mirror of a new pair. Not `Debug`, because its settings contain secrets.
 #[derive(Clone)]
@@ -34,7 +31,8 @@ impl Link {
         let defaults = DEFAULTS.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut settings: BTreeMap<String, String> = defaults.chain(given.clone()).collect();
         if let Some(topics) = settings.get_mut("topics") {
-            topics.push_str(SAVED_TOPICS);
+            // Both clusters keep the saved records, whichever topics the user selects.
+            topics.push_str(&format!(",{SAVED_TOPIC_PREFIX}[0-9]+"));
         }
         let creation =
             Creation { mirror: self.name.clone(), partner: other.cluster.clone(), primary, settings };

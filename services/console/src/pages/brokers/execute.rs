@@ -77,7 +77,7 @@ pub(super) async fn start(visit: Visit) -> Outcome {
         return Err(Problem::invalid("The limit must be greater than 0."));
     }
     let mut state = ClusterState::without_configs(visit.client(), None).await?;
-    state.add_reassignments(visit.client()).await?;
+    state.add_moves(visit.client()).await?;
     let outdated =
         || Problem::invalid("Nothing was moved, because partitions have changed. Open the plan again.");
     let moves = decode(visit.param("changes"), &state).ok_or_else(outdated)?;

@@ -6,13 +6,15 @@ use admin::balance::Balance;
 
 use super::plan::{self, Goal};
 use crate::html::form::Field;
-use crate::pages::topics::sub_page;
+use crate::pages::topics::{replication_factor, sub_page};
 use crate::prelude::*;
 use crate::topic::Topic;
 
 pub(super) async fn show(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
-    let current = topic.partitions.iter().map(|it| it.replica_nodes.len()).max().unwrap_or(0);
+    let image = visit.unfiltered_image();
+    let current =
+        topic.partitions.iter().map(|it| replication_factor(&image, &topic.name, it)).max().unwrap_or(0);
     let hint = format!("The topic has {}.", format::counted(current, "replica"));
     let field = Field::new(&visit, "factor", "New factor").hint(hint).required().number();
     let choice = form::get(Url::new(visit.here().path), html! { div.row { (field) button { "Preview" } } });

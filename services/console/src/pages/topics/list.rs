@@ -97,16 +97,20 @@ async fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
     // `Client::metadata` would keep all partitions in the client's cache.
     let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
     let image = visit.unfiltered_image();
-    let row = |topic: MetadataResponseTopic| Row {
-        owner: Owner::of_topic(&image, topic.name.as_deref().unwrap_or_default()),
-        name: topic.name.unwrap_or_default().detached(),
-        partitions: topic.partitions.len(),
-        replicas: topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
-        health: topic.partitions.iter().map(Health::of).min().unwrap_or(Health::Offline),
-        leaders: topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect(),
-        count: summary::Count::default(),
-        is_partial: false,
-        figures: Default::default(),
+    let row = |topic: MetadataResponseTopic| {
+        let name = topic.name.unwrap_or_default();
+        let factors = topic.partitions.iter().map(|it| (it, super::replication_factor(&image, &name, it)));
+        Row {
+            owner: Owner::of_topic(&image, &name),
+            name: name.detached(),
+            partitions: topic.partitions.len(),
+            replicas: factors.clone().map(|(_, factor)| factor).max().unwrap_or(0),
+            health: factors.map(|(it, factor)| Health::of(it, factor)).min().unwrap_or(Health::Offline),
+            leaders: topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect(),
+            count: summary::Count::default(),
+            is_partial: false,
+            figures: Default::default(),
+        }
     };
     let mut rows: Vec<Row> = visit.client().call(&request).await?.topics.into_iter().map(row).collect();
     rows.sort_by(|a, b| (a.owner.is_some(), &a.name).cmp(&(b.owner.is_some(), &b.name)));

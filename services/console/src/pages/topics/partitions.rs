@@ -23,6 +23,7 @@ const CHARTED: [Measure; 3] = [Measure::TopicBytesIn, Measure::TopicBytesOut, Me
 
 struct Row<'a> {
     partition: &'a MetadataResponsePartition,
+    health: Health,
     start: Option<i64>,
     end: Option<i64>,
     size: Option<&'a ReplicaSize>,
@@ -53,8 +54,10 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         &visit,
         &ends.iter().filter_map(|(index, end)| Some((*index, end.clone().err()?))).collect(),
     );
+    let image = visit.unfiltered_image();
     let rows = topic.partitions.iter().zip(&indexes).map(|(partition, index)| Row {
         partition,
+        health: Health::of(partition, super::replication_factor(&image, &topic.name, partition)),
         start: starts[index].clone().ok(),
         end: ends[index].clone().ok(),
         size: sizes.get(index),
@@ -128,10 +131,10 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
         let url = topic.url(visit).segment("empty").with("partition", index);
         html! { a href=(url) aria-label={ "Empty partition " (index) } { "Empty…" } }
     };
-    let health = |row: &Row<'a>| Health::of(row.partition);
+    let health = |row: &Row<'a>| row.health;
     let is_tiered = rows.iter().any(|row| row.tier().is_some());
     let mut table = Table::new(visit, "Partitions", rows)
-        .tone(|row| Health::of(row.partition).tone())
+        .tone(|row| row.health.tone())
         .column(Column::new("Partition", link))
         .column(
             Column::new("State", move |row: &Row<'a>| health(row).badge())

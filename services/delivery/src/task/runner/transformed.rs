@@ -7,10 +7,13 @@ use bytes::Bytes;
 
 use super::Runner;
 use crate::batch::Record;
+use crate::destination::Failure;
 use crate::function::transform::Verdict;
 use crate::task::TaskError;
 use crate::task::pending::Pending;
 use crate::task::staging::{self, Staged, Staging};
+
+const EXPIRED_RECORDS_MAX: usize = 10_000;
 
 impl Runner {
     /// Writes several batches if the results exceed `batch.bytes`.
@@ -60,7 +63,7 @@ impl Runner {
             let transform = self.task.transform.as_ref().expect("the caller has checked it");
             let call = Box::pin(transform.apply_to_first(&self.task.kafka, &records[count..end]));
             let result = self.task.in_turn(call).await;
-            match result {
+            match self.limit_retries(result, &records[count..end]) {
                 Ok(verdicts) => {
                     records[count..]
                         .iter()
@@ -72,6 +75,24 @@ impl Runner {
             }
         }
         Ok((encoded.into(), count))
+    }
+
+    /// Rejects the records if the function has been unreachable for too long.
+    fn limit_retries(
+        &mut self,
+        result: Result<Vec<Verdict>, Failure>,
+        records: &[Record],
+    ) -> Result<Vec<Verdict>, Failure> {
+        let Some(limit) = &mut self.transform_limit else { return result };
+        let Err(failure) = &result else {
+            limit.note_success();
+            return result;
+        };
+        let id = ((records[0].partition as u128) << 64) | records[0].offset as u128;
+        limit.expire(id, records, failure)?;
+        let reason = format!("the transform was not reached within transform.retry.time: {failure}");
+        // Each verdict has a copy of the reason. The other records get one more attempt.
+        Ok(vec![Verdict::Failed(reason); records.len().min(EXPIRED_RECORDS_MAX)])
     }
 
     async fn write_verdicts(

@@ -10,7 +10,7 @@ use super::planning::Planned;
 use crate::batch::{Batch, Plan, ends_without};
 use crate::decoding::RecordDecoder;
 use crate::destination::Failure;
-use crate::destinations::error_output::BACKUP;
+use crate::destinations::error_output::{BACKUP, BATCH_EXPIRED};
 use crate::task::arrangement::Rejected;
 use crate::task::ledger::{MostlyRejected, Progress, short_reason};
 use crate::task::letters::Letter;
@@ -86,7 +86,8 @@ impl Runner {
         if self.task.broken.drops_dead_letters || self.task.broken.commits_past_stop && stops_at_rejection {
             rejected.clear();
         }
-        let mut needs_new_id = false;
+        // A database would take a gap in the numbers of its batches for a loss.
+        let mut needs_new_id = rejected.values().any(|it| it.reason.starts_with(BATCH_EXPIRED));
         if stops_at_rejection && let Some((index, first)) = std::mem::take(&mut rejected).pop_first() {
             // The other tables have got later records, and must take them again after this one.
             needs_new_id = has_several_tables && pending.records.len() > 1;

@@ -93,3 +93,26 @@ async fn the_retry_time_ends_only_failing_requests_and_a_backlog_does_not_wait_a
     assert_eq!(webhook.write(&batch_of(2, 0, &["{}"])).await, Ok(Vec::new()));
     assert!(webhook.write(&mixed(3)).await.is_err());
 }
+
+#[tokio::test]
+async fn the_retry_time_ends_the_whole_batch_of_a_table_or_an_index() {
+    let (url, _) = mock(|_, _| (503, String::new())).await;
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let context =
+        Context { allowed: context(&["loopback", "s3://lake"]).allowed, ..simulated(&SimStore::new(1)) };
+    for (to, own) in [
+        (format!("iceberg+{url}"), "table=a.b"),
+        (format!("opensearch+{url}"), "index=a"),
+        (format!("redshift://{}/a", closed.local_addr().unwrap()), "table=b user=c staging.url=s3://lake"),
+    ] {
+        let text = format!("topic=t to={to} error.output=s3://lake error.retry.time=0s {own}");
+        let pairs = text.split(' ').filter_map(|it| it.split_once('='));
+        let settings = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut destination =
+            delivery::destinations::open(&Definition::parse("d", &settings).unwrap(), &context).unwrap();
+        let rejections = destination.write(&batch_of(0, 0, &[r#"{"a":1}"#; 2])).await.unwrap();
+        assert_eq!(indexes(&rejections), [0, 1], "{to}");
+        assert!(rejections[0].reason.contains("error.retry.time"), "{rejections:?}");
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata::deliveries::group_of;
-use metadata::ownership::BUFFER_PREFIX;
+use metadata::ownership::{BUFFER_PREFIX, delivery_of_firehose};
 use protocol::access::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -158,7 +158,7 @@ fn entries_of<'a>(
             } else {
                 let (kind, name) = match (action.service, action.operation) {
                     (Firehose, Write) => (Topic, format!("{BUFFER_PREFIX}{name}")),
-                    (Firehose, _) => (Group, group_of(name)),
+                    (Firehose, _) => (Group, group_of(&delivery_of_firehose(name))),
                     _ => (Topic, name.to_owned()),
                 };
                 entries.push((

@@ -7,6 +7,7 @@ use admin::client::{Client, check_code};
 use admin::configs::{EntityKind, describe_request};
 use admin::log_dirs::log_dirs_of;
 use admin::offsets::{self, EARLIEST, EARLIEST_LOCAL, LATEST, Offsets};
+use admin::reassignments::additions::Additions;
 use admin::{Remarks, groups};
 use protocol::Str;
 use protocol::messages::MetadataResponse;
@@ -37,7 +38,7 @@ pub(super) async fn read(
     remarks: &mut Remarks,
 ) -> Result<Load, String> {
     let metadata = client.metadata(None).await?;
-    let (mut load, keys) = layout(&metadata)?;
+    let (mut load, keys) = layout(&metadata, &Additions::of(client, &metadata.topics).await)?;
     let retentions = retentions(client, &keys).await?;
     let retention_of = |key: &NamedPartition| retentions.get(&key.0).copied().unwrap_or_default();
     let starts = offsets::at(client, &keys, EARLIEST).await?;
@@ -108,7 +109,7 @@ fn note_limits(remarks: &mut Remarks, truncated: usize, interval_seconds: f64) {
 }
 
 /// A load without traffic, and the partitions that are not internal.
-fn layout(metadata: &MetadataResponse) -> Result<(Load, Vec<NamedPartition>), String> {
+fn layout(metadata: &MetadataResponse, additions: &Additions) -> Result<(Load, Vec<NamedPartition>), String> {
     let (mut load, mut keys) = (Load { partitions: 0, replication_factor: 1, ..Load::DEFAULT }, Vec::new());
     for topic in &metadata.topics {
         load.partitions += topic.partitions.len() as u32;
@@ -118,7 +119,8 @@ fn layout(metadata: &MetadataResponse) -> Result<(Load, Vec<NamedPartition>), St
             continue;
         }
         for partition in &topic.partitions {
-            load.replication_factor = load.replication_factor.max(partition.replica_nodes.len() as u32);
+            load.replication_factor =
+                load.replication_factor.max(additions.replication_factor(topic, partition) as u32);
             keys.push((name.clone(), partition.partition_index));
         }
     }

@@ -122,3 +122,14 @@ fn leaders_go_to_the_preferred_rack_unless_its_broker_is_slow() {
     assert_eq!(loads(&applied(&before, &demoted), Measure::Leaders), [15, 0, 15]);
     assert_eq!(causes(&demoted), [Cause::NoReplicaInRack { rack: "b".to_owned() }]);
 }
+
+#[test]
+fn a_lost_replica_stays_on_its_broker_if_no_other_keeps_the_racks() {
+    let healed = |racks: &str| {
+        let mut before = layout(brokers(racks), vec![partition(&[1, 2, 3], GB)]);
+        before.partitions[0].replicas[1] = Replica { state: ReplicaState::Lost, ..Replica::on(2) };
+        let step = plan(&before, &Goals { may_recreate: true, ..Goals::up_to(Goal::Disks) }).moves.remove(0);
+        (step.after[1], step.placed.len())
+    };
+    assert_eq!(["---", "abca", "abcb"].map(healed), [(2, 1), (2, 1), (4, 0)]);
+}

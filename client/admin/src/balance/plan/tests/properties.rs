@@ -81,7 +81,11 @@ impl Dice {
 fn cases() -> impl Iterator<Item = (u64, Layout, Goals)> {
     (0..SEEDS).map(|seed| {
         let leader_rack = (seed % 3 == 0).then(|| "b".to_owned());
-        (seed, Dice(seed).troubled_layout(), Goals { leader_rack, ..Goals::up_to(Goal::Even) })
+        let may_recreate = seed % 2 == 0;
+        let mut layout = Dice(seed).troubled_layout();
+        let replicas = layout.partitions.iter_mut().flat_map(|partition| &mut partition.replicas);
+        replicas.filter(|it| may_recreate && it.state == ReplicaState::Lost).for_each(|it| it.disk = None);
+        (seed, layout, Goals { leader_rack, may_recreate, ..Goals::up_to(Goal::Even) })
     })
 }
 

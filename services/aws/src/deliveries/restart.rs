@@ -1,4 +1,4 @@
-//! A mapping that has lost its source or its position counts as disabled. Enabling it resets the delivery.
+//! Resets a mapping or Firehose stream that has lost its source or its position. Their APIs have no operation for that.
 
 use admin::deliveries::operations::{self, Change};
 use admin::deliveries::{Description, State};
@@ -6,7 +6,7 @@ use metadata::Image;
 use metadata::deliveries::{Delivery, PENDING, RESET, RESTORED, TOPIC, group_of};
 use wire::{Operation, Resource};
 
-use crate::deliveries::{settled, states};
+use super::{settled, states};
 use crate::error::{Kind, Result};
 use crate::request::Request;
 
@@ -24,19 +24,25 @@ fn has_source(image: &Image, delivery: &Delivery) -> bool {
     image.topics.by_name(delivery.value(TOPIC)).is_some()
 }
 
-pub(super) fn problem(image: &Image, delivery: &Delivery, state: Option<&Description>) -> Option<String> {
+/// `remedy` names the request that calls `if_needed`.
+pub(crate) fn problem(
+    image: &Image,
+    delivery: &Delivery,
+    state: Option<&Description>,
+    remedy: &str,
+) -> Option<String> {
     if expects_offsets(delivery) {
         return None;
     }
     if !has_source(image, delivery) {
-        return Some(format!("{} does not exist; create it, and enable the mapping", delivery.value(TOPIC)));
+        return Some(format!("{} does not exist; create it, and {remedy}", delivery.value(TOPIC)));
     }
     let stopped = state.filter(|it| it.state == State::Stopped && it.version == delivery.version())?;
     let cause = stopped.error.as_deref()?.strip_suffix(ADVICE)?;
-    Some(format!("{cause}; enable the mapping to start at the first record"))
+    Some(format!("{cause}; {remedy} to start at the first record"))
 }
 
-pub(super) async fn if_needed(request: &Request, delivery: &Delivery) -> Result<()> {
+pub(crate) async fn if_needed(request: &Request, delivery: &Delivery) -> Result<()> {
     if expects_offsets(delivery) {
         return Ok(());
     }
@@ -50,7 +56,7 @@ pub(super) async fn if_needed(request: &Request, delivery: &Delivery) -> Result<
     let has_no_offsets = sees_source && offsets.is_ok_and(|all| all.is_empty());
     let states = states(request).await;
     let state = states.iter().find(|it| delivery.name == *it.name);
-    if !has_no_offsets && problem(&request.image(), delivery, state).is_none() {
+    if !has_no_offsets && problem(&request.image(), delivery, state, "").is_none() {
         return Ok(());
     }
     let reset = Change::Reset { from: "earliest".to_owned() };
