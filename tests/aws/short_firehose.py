@@ -130,6 +130,13 @@ class Firehose(FirehoseTest):
             self.assertEqual(self.wait_for_lines(1, f"data/2024/id={key}"), [value])
         self.assert_error_output("errors/metadata-extraction-failed", b"not JSON")
 
+    def test_keys_have_the_text_of_jq_1_6(self):
+        extraction = processor("MetadataExtraction", MetadataExtractionQuery="{id: ((.a | tostring) + (.b | @uri))}")
+        self.create(self.s3("!{partitionKeyFromQuery:id}/", **PARTITIONED, **processing(extraction)))
+        value = '{"a":1.0,"b":"!"}'
+        self.put(value)
+        self.assertEqual(self.wait_for_lines(1, "data/1!"), [value])
+
     def partitioned(self, *processors):
         extraction = processor("MetadataExtraction", MetadataExtractionQuery="{id}")
         return self.s3("!{partitionKeyFromQuery:id}/", **PARTITIONED, **processing(extraction, *processors))

@@ -248,6 +248,8 @@ fn commands_and_metrics_work_beside_a_move_of_the_balancer() {
             .all(|node| node.sample("kafka_server_replicamanager_underreplicatedpartitions") == Some(0.0))
     );
     cli.run("broker wait 4").out();
+    cli.run("broker wait 5").out();
+    cli.run("cluster health").out();
     cli.run("partition reassign own --brokers 5 --execute --throttle 1MB/s").out();
     for entity in ["topic t", "topic own", "broker 5"] {
         assert!(!cli.run(&format!("config describe {entity}")).out().contains("throttled"), "{entity}");

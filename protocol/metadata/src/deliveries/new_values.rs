@@ -2,14 +2,17 @@
 
 use crate::configs::Values;
 
-const FUNCTIONS: &str = "capture flatten_keys fromdateiso8601 gmtime gsub localtime match mktime now scan splits \
-    strflocaltime strptime sub test todateiso8601 tomillis walk";
+/// A bracket marks those with arguments. Without it, such a word is a field, as in `{index}`.
+const FUNCTIONS: &str = "@csv @html @tsv @uri capture( explode flatten_keys( fromdateiso8601 gmtime gsub( implode index( \
+    indices( localtime match( mktime now rindex( scan( splits( strflocaltime( strptime( sub( test( toboolean \
+    todateiso8601 tomillis trunc walk( zero";
 const KNOWN_CONVERSIONS: [char; 8] = ['Y', 'm', 'd', 'H', 'M', 'S', 'F', 'T'];
 
 /// It does not parse the expression, so it misses a call inside a string.
 pub(super) fn is_new_jq(text: &str) -> bool {
-    let code = text.split('"').step_by(2);
-    let mut words = code.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_.$:".contains(c)));
+    let spaced = text.split('(').map(str::trim_end).collect::<Vec<_>>().join("( ");
+    let code = spaced.split('"').step_by(2);
+    let mut words = code.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_.$:@(".contains(c)));
     let formats = text.split("strftime(\"").skip(1).filter_map(|rest| rest.split('"').next());
     let mut conversions = formats.flat_map(|it| it.split("%%")).flat_map(|it| it.split('%').skip(1));
     words.any(|word| FUNCTIONS.split(' ').any(|name| word.rsplit(':').next() == Some(name)))
@@ -45,6 +48,8 @@ mod tests {
     #[test]
     fn only_calls_and_conversions_are_new() {
         assert!(["{a:now}", r#".a|gsub("a";"b")"#, r#"strftime("%Y%j")"#].into_iter().all(is_new_jq));
+        assert!(["map(trunc)", "{a:@uri}", "(index (1))"].into_iter().all(is_new_jq));
+        assert!(!is_new_jq("{index, uri, test}"));
         assert!(!is_new_jq(r#"{test: .now, b: "sub", c: strftime("%Y%%j")}"#));
     }
 }

@@ -6,6 +6,7 @@
 mod budget;
 mod compiler;
 mod evaluator;
+mod formats;
 mod functions;
 mod nested;
 mod operators;
@@ -31,6 +32,7 @@ pub struct Expression {
     text_bytes: usize,
     keeps_fractions: bool,
     follows_placeholders: bool,
+    prints_like_1_6: bool,
 }
 
 impl Expression {
@@ -46,7 +48,13 @@ impl Expression {
     fn new(text: &str, has_time: bool) -> Result<Expression, RowError> {
         let root = compiler::compile(text, has_time)
             .map_err(|reason| RowError(format!("invalid jq expression: {reason}")))?;
-        Ok(Expression { root, text_bytes: text.len(), keeps_fractions: false, follows_placeholders: false })
+        Ok(Expression {
+            root,
+            text_bytes: text.len(),
+            keeps_fractions: false,
+            follows_placeholders: false,
+            prints_like_1_6: false,
+        })
     }
 
     /// Makes the type of a result independent of its value: a quotient, or a calculation with a double, is a double
@@ -60,6 +68,11 @@ impl Expression {
         Expression { follows_placeholders, ..self }
     }
 
+    /// Firehose has jq 1.6, which prints `1.0` as `1`, and whose `@uri` keeps more signs than later releases do.
+    pub fn printing_like_1_6(self, prints_like_1_6: bool) -> Expression {
+        Expression { prints_like_1_6, ..self }
+    }
+
     /// None if there is no output. More than one output is an error.
     pub fn run<'a>(&'a self, input: Value<'a>) -> Result<Option<Value<'a>>, RowError> {
         self.run_at(input, 0)
@@ -69,6 +82,9 @@ impl Expression {
         let mut outputs = self.outputs(input, time_ms)?;
         if outputs.len() > 1 {
             return Err(Stop::Limit("it has more than one output; collect them with [...]").into());
+        }
+        if self.prints_like_1_6 {
+            outputs.iter_mut().for_each(formats::shorten_numbers);
         }
         Ok(outputs.pop())
     }
@@ -82,6 +98,7 @@ impl Expression {
         let mut outputs = Vec::new();
         let mut machine = Machine::for_input(size, self.keeps_fractions);
         machine.follows_placeholders = self.follows_placeholders;
+        machine.prints_like_1_6 = self.prints_like_1_6;
         machine.time_ms = time_ms;
         let outcome = machine.run(&self.root, &input, &mut outputs);
         if outputs.len() > OUTPUTS_MAX {

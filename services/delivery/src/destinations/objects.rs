@@ -80,6 +80,7 @@ pub fn open(
     context.allowed.check_below(url, &[prefix.fixed_directory()])?;
     let compile = |text: String| {
         Expression::compile_with_time(&text)
+            .map(|it| it.printing_like_1_6(prefix.has_firehose_rules()))
             .map_err(|why| SettingError::invalid("prefix.jq", format!("is invalid: {why}")))
     };
     let prefix_fields = options.find(&PREFIX_JQ)?.map(compile).transpose()?;

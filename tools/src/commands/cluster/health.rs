@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::cluster_state::{self, ClusterState};
 use admin::deliveries::{self, State};
+use admin::reassignments::additions::Additions;
 use admin::{AdminError, Client, ErrorKind, balancer, each_broker, quorum};
 use futures_util::future::join4;
 use protocol::history::ProblemKind;
@@ -104,12 +105,18 @@ async fn brokers(client: &Client) -> Result<Finding, AdminError> {
 }
 
 async fn partitions(client: &Client) -> Result<Finding, AdminError> {
-    let state = match ClusterState::read(client, None, None).await {
+    let mut state = match ClusterState::read(client, None, None).await {
         Err(error) if error.kind() == ErrorKind::Forbidden => {
             ClusterState::without_configs(client, None).await?
         }
         state => state?,
     };
+    if state.partitions.iter().any(|it| it.is_under_replicated()) {
+        let additions = Additions::read(client).await;
+        for it in &mut state.partitions {
+            it.adding = it.replicas.iter().copied().filter(|id| additions.contains(&it.key(), *id)).collect();
+        }
+    }
     let affected = state.partitions.iter().filter(|it| it.is_under_min_isr() || it.is_under_replicated());
     let by_state = admin::by_key(affected.map(|it| (it.word(), it)));
     let counts = by_state.into_iter().map(|(word, all)| format!("{} {word} (such as {})", all.len(), all[0]));

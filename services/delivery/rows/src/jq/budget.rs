@@ -4,7 +4,8 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use super::operators::is_whole;
+use super::formats::shorten_numbers;
+use super::operators::{Class, class, is_whole};
 use crate::Value;
 use crate::value::{DEPTH_MAX, VALUES_MAX};
 
@@ -90,6 +91,7 @@ pub(super) struct Machine<'a> {
     pub(super) follows_placeholders: bool,
     pub(super) variables: Vec<(&'a str, Rc<Value<'a>>)>,
     pub(super) keeps_fractions: bool,
+    pub(super) prints_like_1_6: bool,
     /// The value of `now`.
     pub(super) time_ms: i64,
 }
@@ -100,6 +102,7 @@ impl<'a> Machine<'a> {
             budget: (BUDGET_MIN + BUDGET_PER_INPUT * size.cost()).min(BUDGET_MAX),
             variables: Vec::new(),
             follows_placeholders: false,
+            prints_like_1_6: false,
             time_ms: 0,
             keeps_fractions,
         }
@@ -141,6 +144,11 @@ impl<'a> Machine<'a> {
         let text = match value {
             // As in jq, a whole result has no fraction in a string.
             Value::Double(double) if self.keeps_fractions && is_whole(*double) => double.to_string().into(),
+            _ if self.prints_like_1_6 && class(value) != Class::String => {
+                let mut short = value.clone();
+                shorten_numbers(&mut short);
+                Cow::Owned(short.to_json())
+            }
             _ => value.text(),
         };
         self.pay(text.len()).map(|()| text)

@@ -50,6 +50,8 @@ const DEFINITIONS: &[(&str, usize, &str)] = &[
     ("IN", 1, "any(_0 == .; .)"),
     ("in", 1, ". as $_key | _0 | has($_key)"),
     ("inside", 1, ". as $_part | _0 | contains($_part)"),
+    ("index", 1, "indices(_0)[0]"),
+    ("rindex", 1, "indices(_0)[-1]"),
     ("sort", 0, "sort_by(.)"),
     ("sort_by", 1, "[group_by(_0)[][]]"),
     ("group_by", 1, "_group(map([_0]))"),

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use jaq_core::ops::Math;
 
 use super::budget::{Machine, Outcome, STEP, error};
+use super::formats;
 use super::operators::{Class, class, double, from_double};
 use crate::number::parse_number;
 use crate::{Value, parse_json};
@@ -17,13 +18,18 @@ pub(super) fn string(text: impl Into<String>) -> Value<'static> {
 }
 
 pub(super) fn find(name: &str, arguments: usize) -> Option<Function> {
-    of_strings(name, arguments).or_else(|| of_other_types(name, arguments))
+    of_strings(name, arguments)
+        .or_else(|| of_other_types(name, arguments))
+        .or_else(|| formats::find(name).filter(|_| arguments == 0))
 }
 
 fn of_strings(name: &str, arguments: usize) -> Option<Function> {
     Some(match (name, arguments) {
         ("tostring", 0) => |machine, input, _| machine.text(input).map(string),
         ("tojson", 0) => |machine, input, _| {
+            if machine.prints_like_1_6 && class(input) != Class::String {
+                return machine.text(input).map(string);
+            }
             let text = machine.pay_for(input).map(|()| input.to_json())?;
             machine.pay(text.len()).map(|()| string(text))
         },
@@ -91,6 +97,7 @@ fn of_other_types(name: &str, arguments: usize) -> Option<Function> {
         },
         ("has", 1) => |machine, input, with| Ok(Value::Boolean(machine.index(input, with[0])?.is_some())),
         ("contains", 1) => |machine, input, with| machine.contains(input, with[0]).map(Value::Boolean),
+        ("indices", 1) => |machine, input, with| machine.indices(input, with[0]),
         ("add", 0) => |machine, input, _| {
             machine
                 .items(input)?
@@ -156,7 +163,7 @@ fn zero(like: &Value<'_>) -> Value<'static> {
     }
 }
 
-fn list<'v, 'a>(value: &'v Value<'a>) -> Outcome<&'v [Value<'a>]> {
+pub(super) fn list<'v, 'a>(value: &'v Value<'a>) -> Outcome<&'v [Value<'a>]> {
     match value {
         Value::List(items) => Ok(items),
         _ => error(format!("expected an array, but found {}", value.description())),
@@ -277,6 +284,38 @@ impl<'a> Machine<'a> {
             }
             _ => Ok(self.compare(whole, part)?.is_eq()),
         }
+    }
+
+    fn indices(&mut self, whole: &Value<'a>, part: &Value<'a>) -> Outcome<Value<'a>> {
+        let mut found = Vec::new();
+        match whole {
+            Value::Null => return Ok(Value::Null),
+            Value::List(items) => {
+                let part = list(part).unwrap_or(std::slice::from_ref(part));
+                for (at, window) in items.windows(part.len().max(1)).enumerate() {
+                    self.pay(STEP)?;
+                    let mut is_equal = !part.is_empty();
+                    for (item, wanted) in window.iter().zip(part) {
+                        if self.compare(item, wanted)?.is_ne() {
+                            is_equal = false;
+                            break;
+                        }
+                    }
+                    found.extend(is_equal.then_some(Value::Long(at as i64)));
+                }
+            }
+            _ => {
+                let (text, part) = (self.string(whole)?, self.string(part)?);
+                let (mut counted_bytes, mut characters) = (0, 0);
+                for (start, _) in text.match_indices(&*part).filter(|_| !part.is_empty()) {
+                    self.pay(STEP)?;
+                    characters += text[counted_bytes..start].chars().count();
+                    counted_bytes = start;
+                    found.push(Value::Long(characters as i64));
+                }
+            }
+        }
+        Ok(Value::List(found))
     }
 
     fn object_of_entries(&mut self, input: &Value<'a>) -> Outcome<Value<'a>> {

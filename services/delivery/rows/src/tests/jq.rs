@@ -129,6 +129,24 @@ fn times_and_patterns_have_the_results_of_jq() {
 }
 
 #[test]
+fn formats_and_numbers_can_have_the_text_of_jq_1_6() {
+    for (text, expected) in [
+        (r#""é ~!/'<&" | @uri, @html"#, r#""%C3%A9%20~!%2F'%3C%26","é ~!/&apos;&lt;&amp;""#),
+        (r#"[1, "a\"\t", null, true] | @csv, @tsv"#, r#""1,\"a\"\"\t\",,true","1\ta\"\\t\t\ttrue""#),
+        (r#""aé" | explode | ., implode, ([["a"], [[1]]][] | implode?)"#, r#"[97,233],"aé""#),
+        (r#""a,b,,," | index(","), rindex(","), indices(",,"), index("x")"#, "1,5,[3],null"),
+        ("[1, 2, 1] | indices(1), indices([1, 2]), indices([]), (null | index(1))", "[0,2],[0],[],null"),
+        (r#"tojson, (.[0] | tostring, "v\(.)"), .[2]"#, r#""[1,1.5,1000,0.0001,1e-05,1e+17]","1","v1",1000"#),
+    ] {
+        let expression = Expression::compile(&format!("[{text}]")).unwrap().printing_like_1_6(true);
+        let output = expression.run(value("[1.0, 1.50, 1e3, 1e-4, 0.00001, 1e17]")).unwrap().unwrap();
+        assert_eq!(output.to_json(), format!("[{expected}]"), "{text}");
+    }
+    let by_default = run(r#"[tostring, ("é!" | @uri, index("!"))]"#, "1.0");
+    assert_eq!(by_default, Ok(Some(r#"["1.0","%C3%A9%21",1]"#.into())));
+}
+
+#[test]
 fn typed_values_pass_through_unchanged() {
     let typed = [
         Value::Timestamp { micros: 1_500_000, has_zone: true },
@@ -239,6 +257,7 @@ fn huge_work_and_output_end_with_an_error_that_try_cannot_catch() {
         format!(".s | {}", doubled(". + .")),
         format!(".s | {}", doubled("tojson")),
         format!(".s | {}", doubled("\"\\(.)\\(.)\"")),
+        format!(".s | {}", doubled("[.] | @csv")),
         doubled("[., .]"),
         format!("{} | empty", doubled("(., .)")),
         format!("{{{}z: 1}}", "a: .l[], ".repeat(30)),
