@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::kafka::CommandOutput;
 use crate::process::{runtimes, weir_binary};
-use crate::wait::LONG_WAIT;
+use crate::wait::{LONG_WAIT, ensure};
 
 /// The arguments of a command: a list, or a line that is split at white space.
 pub trait Arguments {
@@ -99,8 +99,11 @@ impl Cli {
 
     /// The given columns of each row of the JSON output.
     pub fn rows(&self, line: &str, columns: &[&str]) -> Value {
-        let rows: Vec<Value> =
-            serde_json::from_str(&self.run(&format!("{line} -o json")).out()).expect("the output is JSON");
+        Cli::select(&self.run(&format!("{line} -o json")).out(), columns)
+    }
+
+    fn select(json: &str, columns: &[&str]) -> Value {
+        let rows: Vec<Value> = serde_json::from_str(json).expect("the output is JSON");
         rows.iter()
             .map(|row| {
                 columns.iter().map(|c| row.get(c).expect("the column exists").clone()).collect::<Value>()
@@ -137,7 +140,8 @@ impl Cli {
 
     pub fn await_rows(&self, line: &str, columns: &[&str], expected: &Value) {
         LONG_WAIT.until(&format!("`{line}` shows {expected}"), || {
-            self.run(line).code == 0 && self.rows(line, columns) == *expected
+            let output = self.run(&format!("{line} -o json"));
+            ensure(output.code == 0 && Cli::select(&output.out, columns) == *expected, format!("{output:?}"))
         });
     }
 

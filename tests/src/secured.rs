@@ -94,6 +94,15 @@ impl Secured {
         runtimes::output(command, input.as_bytes())
     }
 
+    /// Writes the file with which a mirror reaches this cluster as the administrator; returns its path.
+    pub fn link_file(&self) -> String {
+        let access = std::fs::read_to_string(self.dir.join("admin.properties")).expect("it was made");
+        let path = self.dir.join("link.properties");
+        std::fs::write(&path, format!("{access}\nbootstrap.servers={}\n", self.node_bootstrap()))
+            .expect("written");
+        path.display().to_string()
+    }
+
     /// Makes a user with a password.
     pub fn set_user(&self, name: &str, password: &str) {
         self.administer(&["user", "set", name, "--password-file", "-"], password);

@@ -79,7 +79,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
     let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
-    let is_stopped = broker.check_writes(&cx).is_err();
+    let is_stopped = paired::is_stopped(&broker, &cx);
     let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {

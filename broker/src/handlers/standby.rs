@@ -1,7 +1,7 @@
 //! The retriable errors of a cluster of a pair that does not accept writes.
 //!
 //! Both clusters may have the same broker ids, and clients keep using an open connection to an id although its address
-//! has changed. So a cluster that refers its clients closes the connection after each of these errors.
+//! has changed. So a cluster that refers its clients closes the connection after these errors.
 
 use metadata::Image;
 use metadata::pair::{Pair, Phase};
@@ -24,13 +24,21 @@ pub(super) fn hides_epochs(image: &Image) -> bool {
     image.configs.pair().is_some_and(|pair| !pair.phase.is_primary())
 }
 
+/// Closes the connection after its second rejected request. KafkaJS requests metadata on the same connection after an
+/// error, and keeps its old metadata if that fails.
+pub(super) fn retire_connection(cx: &Context) {
+    if is_weir(cx) || *cx.peer().first_rejected.get_or_init(|| cx.correlation_id) != cx.correlation_id {
+        cx.disconnect();
+    }
+}
+
 impl Broker {
     /// Returns `error` to a client that belongs to the other cluster.
     pub fn check_not_referred(&self, cx: &Context, error: ErrorCode) -> Result<(), ErrorCode> {
         if self.metadata.accepts_writes() || !is_referred(cx, &self.metadata.current()) {
             return Ok(());
         }
-        cx.disconnect();
+        retire_connection(cx);
         Err(error)
     }
 

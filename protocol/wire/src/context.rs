@@ -59,6 +59,8 @@ pub struct Peer {
     pub(crate) is_follower: AtomicBool,
     pub(crate) is_broker: AtomicBool,
     pub(crate) represented: OnceLock<Box<Represented>>,
+    /// The correlation id of the first request that a cluster of a pair has rejected because of its role.
+    pub first_rejected: OnceLock<i32>,
     /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
     pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
 }

@@ -247,6 +247,7 @@ impl Inner {
             is_follower: AtomicBool::new(false),
             is_broker: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
+            first_rejected: std::sync::OnceLock::new(),
             quota_accounts: std::sync::OnceLock::new(),
         };
         let shared = Arc::new(Shared::new(Arc::clone(self), peer, stream.abort_handle(), admitted));

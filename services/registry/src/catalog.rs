@@ -63,6 +63,8 @@ pub(crate) struct Catalog {
     other_spellings: BTreeSet<(Key, Vec<u8>)>,
     size_bytes: u64,
     default_level: Level,
+    /// New schemas get higher ids in every context.
+    pub(crate) id_floor: i32,
 }
 
 impl Catalog {

@@ -16,7 +16,7 @@ public class Steady {
                 + "\" password=\"" + args[3] + "\";");
         String topic = args[4];
         for (String protocol : Arrays.copyOfRange(args, 5, args.length)) {
-            new Thread(() -> consume(access, topic, protocol)).start();
+            new Thread(protocol.equals("share") ? () -> share(access, topic) : () -> consume(access, topic, protocol)).start();
         }
         produce(access, topic);
     }
@@ -43,6 +43,17 @@ public class Steady {
             consumer.subscribe(List.of(topic));
             while (true) {
                 consumer.poll(Duration.ofSeconds(1)).forEach(record -> System.out.println(protocol + " " + record.value()));
+            }
+        }
+    }
+
+    static void share(Map<String, Object> access, String topic) {
+        Map<String, Object> config = new HashMap<>(access);
+        config.put("group.id", topic + "-share");
+        try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            while (true) {
+                consumer.poll(Duration.ofSeconds(1)).forEach(record -> System.out.println("share " + record.value()));
             }
         }
     }

@@ -16,14 +16,14 @@ use application::Application;
 use program::Program;
 use sites::Sites;
 
-const BOTH_PROTOCOLS: &[&str] = &["classic", "consumer"];
+const ALL_PROTOCOLS: &[&str] = &["classic", "consumer", "share"];
 /// The library, its topic and its group protocols. `lines` is also the input of Kafka Streams.
 const LIBRARIES: [(&str, &str, &[&str]); 5] = [
-    ("franz-go", "lines", BOTH_PROTOCOLS),
-    ("librdkafka", "librdkafka", BOTH_PROTOCOLS),
+    ("franz-go", "lines", ALL_PROTOCOLS),
+    ("librdkafka", "librdkafka", &["classic", "consumer"]),
     ("sarama", "sarama", &["classic"]),
     ("kafkajs", "kafkajs", &["classic"]),
-    ("java", "java", BOTH_PROTOCOLS),
+    ("java", "java", ALL_PROTOCOLS),
 ];
 
 fn is_long() -> bool {
@@ -81,12 +81,21 @@ fn await_count(sites: &Sites, site: usize, streams: &Program) {
         .until_value(&format!("Kafka Streams counts to {lines}"), count, |count| *count >= lines);
 }
 
+/// Counts need not be exact after a fail-over.
+fn await_new_counts(sites: &Sites, site: usize, streams: &Program) {
+    let before = sites.records(site, "counts").len();
+    LONG_WAIT.every_ms(1000).until("Kafka Streams continues", || {
+        streams.assert_no_failure();
+        sites.records(site, "counts").len() > before
+    });
+}
+
 /// The bootstrap name is never switched, so the clients depend on referrals.
 #[test]
 fn clients_continue_through_a_switchover_and_back() {
     let sites = Sites::start();
     let mut applications = start_applications(&sites);
-    let streams = (is_long() && runtimes::have("kafka")).then(|| sites.start_streams());
+    let streams = (is_long() && runtimes::have("kafka")).then(|| sites.start_streams("classic"));
     for to in [1, 0] {
         streams.iter().for_each(|streams| await_count(&sites, 1 - to, streams));
         switch_over(&sites, to, &applications);
@@ -104,6 +113,8 @@ fn clients_continue_through_a_switchover_and_back() {
 fn clients_continue_after_a_failover_and_rejoin_saves_the_rest() {
     let mut sites = Sites::start();
     let mut applications = start_applications(&sites);
+    let streams = (is_long() && runtimes::have("kafka")).then(|| sites.start_streams("streams"));
+    streams.iter().for_each(|streams| await_count(&sites, 0, streams));
     applications.iter().flat_map(Application::groups).for_each(|group| sites.await_copied_offsets(&group));
 
     // The standby is frozen while clients write, read and commit more records.
@@ -116,12 +127,14 @@ fn clients_continue_after_a_failover_and_rejoin_saves_the_rest() {
     sites.switch_name_to(1);
     sites.execute(1, "failover");
     await_progress(&applications, "the fail-over", began);
+    streams.iter().for_each(|streams| await_new_counts(&sites, 1, streams));
 
     let began = Instant::now();
     Node::launch_all(&mut sites.clusters[0].nodes);
     sites.execute(0, "rejoin");
     await_progress(&applications, "the rejoin", began);
     switch_over(&sites, 0, &applications);
+    streams.iter().for_each(|streams| await_new_counts(&sites, 0, streams));
     for application in &mut applications {
         let saved = sites.saved_values(0, application.topic);
         assert!(!saved.is_empty(), "the mirror of {} lagged", application.topic);

@@ -1,5 +1,7 @@
 //! Tests what a standby gets besides records, and what a mirror reports about a possible loss.
 
+mod services;
+
 use serde_json::{Value, json};
 use tests::command::{Cli, weir_json};
 use tests::process::Node;
@@ -33,6 +35,16 @@ impl Site {
                 format!("{output:?}"),
             )
         });
+    }
+
+    fn failed_checks(&self, options: &str) -> Vec<Value> {
+        let output = self.cli.run(&format!("mirror drill dr {options} -o json"));
+        let drill: Value = serde_json::from_str(&output.out).unwrap();
+        let failed = drill["checks"].as_array().unwrap().iter().filter(|row| row["result"] == "failed");
+        let mut checks: Vec<Value> = failed.map(|row| row["check"].clone()).collect();
+        checks.dedup();
+        assert_eq!(output.code, i32::from(!checks.is_empty()));
+        checks
     }
 
     fn await_ready(&self) {
@@ -95,6 +107,39 @@ fn objects_and_offsets_follow_the_primary_in_both_directions() {
     east.await_text("acl list", "User:ann", false);
     east.await_text("group list", "gone", false);
     east.cli.await_rows("group describe g", &["current_offset"], &json!([[2], [2]]));
+}
+
+#[test]
+fn metrics_the_console_and_the_drill_show_a_growing_loss() {
+    let [mut east, west] = mirrored("--standby", &[]);
+    west.await_ready();
+    let metric = |name: &str| west.node.sample(&format!("weir_{name}{{mirror=\"dr\"}}")).unwrap();
+    assert_eq!(west.node.sample("weir_pair_state{mirror=\"dr\",state=\"standby\"}"), Some(1.0));
+    WAIT.until("the standby is current", || {
+        metric("mirror_possible_loss_seconds") < 3.0 && metric("mirror_incomplete") < 1.0
+    });
+    east.node.kill();
+    WAIT.every_ms(500).until("the loss grows", || {
+        metric("mirror_possible_loss_seconds") > 6.0
+            && metric("pair_partner_silent_seconds") > 6.0
+            && metric("mirror_incomplete") > 0.0
+    });
+    assert!(metric("mirror_possible_loss_seconds").is_finite());
+    WAIT.until("the console shows the loss", || {
+        let (_, page) = west.node.console("GET /mirrors/show?name=dr", &[], "");
+        let value = page.split_once("Possible loss").and_then(|(_, rest)| rest.split_once("of messages"));
+        let is_known = value.is_some_and(|(value, _)| value.contains(|c: char| c.is_ascii_digit()));
+        ensure(is_known && !page.contains("Cut over"), &page)
+    });
+    assert_eq!(west.failed_checks("--max-loss 5s"), ["link", "lag", "objects"]);
+
+    east.node.add_settings(["message.max.bytes=7654321".to_owned()]);
+    east.node.launch();
+    WAIT.until_value(
+        "only the setting differs",
+        || west.failed_checks("--max-loss 5s"),
+        |it| *it == ["settings"],
+    );
 }
 
 #[test]

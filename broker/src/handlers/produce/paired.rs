@@ -1,16 +1,28 @@
 //! Keeps the batches of an idempotent producer in order while the other cluster of a pair takes over.
 //!
 //! After a fail-over, a log accepts one gap in the producer's sequence. If a batch is rejected, the next one on the
-//! connection would be taken for that gap. So the broker reads no further request from the connection.
+//! connection would be taken for that gap. So the broker accepts no further batch from the connection.
 
 use protocol::batch::BatchHeader;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, Str};
+use wire::Context;
 
 use super::{Produce, records, written_topics};
+use crate::broker::Broker;
+use crate::handlers::standby::retire_connection;
 
 const STOPPED: &str = "this cluster of a pair does not accept writes now; `weir mirror list` shows its role";
+
+/// Whether the batches of a request must be rejected.
+pub(super) fn is_stopped(broker: &Broker, cx: &Context) -> bool {
+    let is_retired = cx.peer().first_rejected.get().is_some();
+    if is_retired {
+        cx.disconnect();
+    }
+    is_retired || broker.check_writes(cx).is_err()
+}
 
 impl Produce<'_> {
     pub(super) async fn finish_in_pair(&self, request: &ProduceRequest, response: &mut ProduceResponse) {
@@ -21,7 +33,7 @@ impl Produce<'_> {
                     reply.error_message = Some(Str::from_static(STOPPED));
                 }
                 if error.is_retriable() && self.may_be_overtaken(topic, data).await {
-                    self.cx.disconnect();
+                    retire_connection(self.cx);
                 }
             }
         }

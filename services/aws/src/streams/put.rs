@@ -77,6 +77,10 @@ impl Streams {
         records: &[NewRecord],
     ) -> Result<Vec<Receipt>> {
         self.leaders.check_quota(user, &stream, ApiKey::Produce)?;
+        if !self.store.image().configs.accepts_writes() {
+            return Kind::Unavailable
+                .fail("This cluster of a pair does not accept writes now; use the primary");
+        }
         // A mirror would forward them to a partition of the source, whatever its shards are.
         if metadata::Mirror::of_topic(&self.store.image(), stream.name()).is_some() {
             return Kind::Invalid.fail(format!(

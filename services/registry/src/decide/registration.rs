@@ -170,7 +170,7 @@ pub(crate) fn decide(catalog: &Catalog, subject: &str, prepared: &Prepared) -> D
         Some(id) => check_import(catalog, (subject, version), id, content).map(|()| id)?,
         None => {
             let known = catalog.with_content(context, content).map(|schema| schema.id);
-            let id = known.or(catalog.max_id(context).checked_add(1));
+            let id = known.or(catalog.max_id(context).max(catalog.id_floor).checked_add(1));
             id.ok_or_else(|| RegistryError::not_permitted("The context has reached the highest schema id"))?
         }
     };

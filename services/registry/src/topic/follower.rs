@@ -53,6 +53,17 @@ struct Position {
     topic_id: Uuid,
     reader: PartitionReader,
     read_at: Instant,
+    pair_version: Option<i64>,
+}
+
+impl Position {
+    /// Makes the next read check for divergence, because a step of a pair can replace records under the same leader.
+    fn follow_pair(&mut self, version: Option<i64>) {
+        if std::mem::replace(&mut self.pair_version, version) != version {
+            let epochs = self.reader.epochs().clone();
+            self.reader = PartitionReader::new((TOPIC, 0), self.topic_id, self.reader.offset(), epochs);
+        }
+    }
 }
 
 impl Follower {
@@ -165,8 +176,10 @@ impl Follower {
                 topic_id,
                 reader: PartitionReader::new((TOPIC, 0), topic_id, 0, Epochs::default()),
                 read_at: now,
+                pair_version: None,
             }
         });
+        position.follow_pair((self.context.image)().configs.pair().map(|pair| pair.version));
         loop {
             // The position moves only after the catalog has the records.
             let mut reader = position.reader.clone();

@@ -27,6 +27,12 @@ impl Obstacles {
         client: &admin::Client,
         has_foreign_records: bool,
     ) -> Result<(), RegistryError> {
+        if !(context.image)().configs.accepts_writes() {
+            // Clients retry this error, also at their other URLs.
+            return Err(RegistryError::store(
+                "this cluster of a pair does not accept writes now; use the primary",
+            ));
+        }
         if let Some(why) = in_metadata(&(context.image)()) {
             return Err(read_only(&why));
         }

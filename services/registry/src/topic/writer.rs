@@ -25,6 +25,14 @@ const RETRY_WAIT: Duration = Duration::from_millis(50);
 const COMPRESSED_FROM_BYTES: usize = 256 << 10;
 /// A node pauses after this many writes in a row, because nodes farther from the leader would otherwise always lose.
 const WRITES_PER_TURN: u32 = 16;
+const IDS_PER_PROMOTION: u32 = 1_000_000;
+
+/// After a fail-over of a pair, clients and records may use ids whose schemas were not copied. Another schema with such
+/// an id would decode these records wrongly, so each later promotion has its own range.
+fn id_floor(image: &metadata::Image) -> i32 {
+    let pair = image.configs.pair().filter(|pair| pair.failover_epoch > 0);
+    pair.and_then(|pair| i32::try_from(pair.promotion.checked_mul(IDS_PER_PROMOTION)?).ok()).unwrap_or(0)
+}
 
 pub(crate) struct Writer {
     host: Host,
@@ -86,9 +94,12 @@ impl Write<'_> {
         if clock.now() >= self.deadline {
             return Err(RegistryError::timed_out("other nodes keep changing the topic _schemas"));
         }
+        let floor = id_floor(&(context.image)());
+        state.write().catalog.id_floor = floor;
         let decided = {
             let state = state.read();
-            let decision = state.is_loaded.then(|| decide(&state.catalog)).transpose()?;
+            let is_ready = state.is_loaded && state.catalog.id_floor == floor;
+            let decision = is_ready.then(|| decide(&state.catalog)).transpose()?;
             decision.map(|(changes, result)| {
                 (records_of(&state.catalog, &changes), result, state.offset, state.has_foreign_records)
             })

@@ -44,6 +44,9 @@ func (c franzClient) consume(group, protocol string) {
 	if protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer()))
 	}
+	if protocol == "share" {
+		options = []kgo.Opt{kgo.ShareGroup(group), kgo.ConsumeTopics(c.topic)}
+	}
 	client := c.connect(options...)
 	for {
 		fetches := client.PollFetches(context.Background())

@@ -20,6 +20,7 @@ const MIRROR: &str = "pair";
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=3",
     "transaction.state.log.num.partitions=3",
+    "share.coordinator.state.topic.num.partitions=3",
     "group.initial.rebalance.delay.ms=0",
 ];
 
@@ -42,13 +43,6 @@ fn write(cluster: &Secured, file: &str, text: &str) -> String {
     path.display().to_string()
 }
 
-/// The link uses another listener than the clients.
-fn link_file(cluster: &Secured) -> String {
-    let text =
-        format!("{}\nbootstrap.servers={}\n", read(cluster, "admin.properties"), cluster.node_bootstrap());
-    write(cluster, "link.properties", &text)
-}
-
 impl Sites {
     pub(super) fn start() -> Sites {
         let clusters = [(); 2].map(|()| Secured::start(if is_long() { 3 } else { 1 }, SETTINGS));
@@ -65,7 +59,7 @@ impl Sites {
             0,
             &format!("acl add --allow-principal User:{USER} --topic * --group * --transactional-id *"),
         );
-        let [from, back] = sites.clusters.each_ref().map(link_file);
+        let [from, back] = sites.clusters.each_ref().map(Secured::link_file);
         sites.clusters[1]
             .administer(&["mirror", "create", MIRROR, "--standby", "--from", &from, "--back", &back], "");
         sites
@@ -113,7 +107,7 @@ impl Sites {
     }
 
     /// Starts the word count of `tests/frameworks` with exactly-once.
-    pub(super) fn start_streams(&self) -> Program {
+    pub(super) fn start_streams(&self, protocol: &str) -> Program {
         ["counts", "left", "right", "joined"].into_iter().for_each(|topic| self.create_topic(topic));
         let cluster = &self.clusters[0];
         let access = read(cluster, &cluster.client_file(USER, "SCRAM-SHA-512", USER, PASSWORD));
@@ -125,6 +119,7 @@ impl Sites {
             .args(access.lines())
             .arg(format!("ssl.truststore.location={}", self.authorities))
             .arg(format!("state.dir={}", cluster.dir.join("state").display()))
+            .arg(format!("group.protocol={protocol}"))
             .args(["processing.guarantee=exactly_once_v2", "replication.factor=-1"]);
         Program::start("Kafka Streams", &mut command)
     }

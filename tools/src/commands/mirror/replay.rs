@@ -7,6 +7,7 @@ use admin::mirrors::pair;
 use admin::mirrors::saved::{self, Counts, Origin, Reader, SavedRecord, Status};
 use admin::{AdminError, ErrorKind};
 use protocol::Str;
+use security::SCHEMAS_TOPIC;
 use serde_json::Value;
 
 use crate::cli::MirrorReplayArgs;
@@ -22,8 +23,14 @@ impl MirrorReplayArgs {
             && self.status.as_ref().is_none_or(|name| name == status.name())
     }
 
+    fn must_name(&self, topic: &str) -> bool {
+        topic == SCHEMAS_TOPIC && self.topics.is_empty()
+    }
+
     fn replays(&self, topic: &str, status: Status) -> bool {
-        self.lists(topic, status) && (self.status.is_some() || status == Status::Committed)
+        self.lists(topic, status)
+            && !self.must_name(topic)
+            && (self.status.is_some() || status == Status::Committed)
     }
 }
 
@@ -68,6 +75,12 @@ async fn replay(client: &Client, args: &MirrorReplayArgs) -> Result<Output, Admi
         notes.push(format!("appended {records} record(s) to their topics"));
         pending.values_mut().for_each(|count| count.replayed = count.records);
         counts.append(&mut pending);
+    }
+    if counts.iter().any(|(((topic, _), _), count)| args.must_name(topic) && count.replayed < count.records) {
+        notes.push(format!(
+            "schemas are replayed only with --topic {SCHEMAS_TOPIC}, because they replace newer schemas that have the \
+             same subject and version"
+        ));
     }
     let mut output =
         Output::new(&["topic", "partition", "status", "first_offset", "last_offset", "records", "replayed"]);
