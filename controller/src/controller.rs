@@ -26,6 +26,7 @@ use tokio::sync::{Notify, watch};
 use wire::SecurityProtocol;
 use wire::client::ClientSecurity;
 
+use crate::cold_start::ColdStart;
 use crate::decide::{Broken, Settings};
 use crate::delegation_tokens::TokenSettings;
 use crate::format::{self, Opened, Wanted};
@@ -175,16 +176,16 @@ impl Controller {
         let access = PeerAccess::new(host, link, &publisher.activity, &config.properties);
         let machine = StateMachine::open(host, store.clone(), publisher.clone()).map_err(StartError::Log)?;
         let addresses = Arc::new(Addresses::new(voters.clone()));
-        let (for_network, of_cluster) = (addresses.clone(), cluster_id.clone());
-        let network = Network { access: access.clone(), cluster_id: of_cluster, id, addresses: for_network };
-        let raft = start_raft(host, id, network, store.clone(), machine).await?;
+        let network = Network { access: access.clone(), cluster_id: cluster_id.clone(), id, addresses };
+        let raft = start_raft(host, id, network.clone(), store.clone(), machine).await?;
         let (activity, active) = watch::channel(Active::default());
         let is_dynamic = voters.is_empty() || first_voters.is_some();
         let settings = decision_settings(&config, &cluster_id, is_dynamic, first_records);
         let intervals = balancing::Intervals::of(&settings);
-        let registration = registering::request(host, config.node_id, &config.listeners, &advertised_address);
-        let life = registration.incarnation_id;
-        let writer = Writer::start(&access, raft.clone(), id, life, publisher.clone(), settings, activity);
+        let service = Service::new(host, raft.clone(), id, cluster_id.clone(), access.timing.clone());
+        let cold = ColdStart { network: network.clone(), life: service.life() };
+        let registration = registering::request(cold.life, id.node, &config.listeners, &advertised_address);
+        let writer = Writer::start(&access, raft.clone(), id, cold, publisher.clone(), settings, activity);
         let node = Arc::new(Node {
             host: host.clone(),
             access: access.clone(),
@@ -196,11 +197,11 @@ impl Controller {
             advertised_address,
             auto_join: config.joining.auto_join,
             rejoins: AtomicBool::new(rejoins),
-            addresses,
+            addresses: network.addresses,
             changing: AtomicBool::new(false),
             tend_now: Notify::new(),
             progress: Mutex::default(),
-            service: Service::new(host, raft.clone(), id, cluster_id.clone(), access.timing.clone()),
+            service,
             raft: raft.clone(),
             writer,
             publisher,

@@ -13,6 +13,7 @@ mod authorization;
 mod balancing;
 mod cluster_quotas;
 mod cluster_time;
+mod cold_start;
 mod controller;
 mod dead_letter_access;
 pub mod decide;

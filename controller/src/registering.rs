@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Host;
 use metadata::Image;
 use metadata::features::{Feature as Supported, supported};
 use protocol::messages::ControllerRegistrationRequest;
@@ -22,7 +21,7 @@ const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 /// This incarnation's registration request. The first listener is registered with its advertised address.
 pub(crate) fn request(
-    host: &Host,
+    incarnation_id: Uuid,
     node_id: i32,
     listeners: &[Listen],
     advertised_address: &str,
@@ -42,7 +41,7 @@ pub(crate) fn request(
     };
     ControllerRegistrationRequest {
         controller_id: node_id,
-        incarnation_id: Uuid::from_random(|| host.entropy().u128()),
+        incarnation_id,
         listeners: listeners.iter().enumerate().filter_map(listener).collect(),
         features: supported().into_iter().map(feature).collect(),
         ..Default::default()

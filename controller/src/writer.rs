@@ -26,10 +26,11 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::rt::Instant as _;
 use openraft::{ChangeMembers, EntryPayload, Precondition, ServerState};
-use protocol::{ErrorCode, Uuid, bounds};
+use protocol::{ErrorCode, bounds};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::draft::{ActiveTerm, Draft};
+use crate::cold_start::ColdStart;
 use crate::decide::{Context, Decision, Random, Refusal, Settings, await_partner, bootstrap_records};
 use crate::peer::PeerAccess;
 use crate::publisher::Publisher;
@@ -164,11 +165,11 @@ impl Writer {
     }
 
     /// Starts the writer's task.
-    pub fn start(
+    pub(crate) fn start(
         PeerAccess { host, timing, .. }: &PeerAccess,
         raft: Raft,
         id: RaftId,
-        incarnation_id: Uuid,
+        cold_start: ColdStart,
         publisher: Arc<Publisher>,
         settings: Settings,
         active: watch::Sender<Active>,
@@ -183,7 +184,7 @@ impl Writer {
             timing: Arc::clone(timing),
             raft,
             id,
-            incarnation_id,
+            cold_start,
             publisher,
             settings,
             active,
@@ -268,8 +269,7 @@ struct State {
     timing: Arc<Timing>,
     raft: Raft,
     id: RaftId,
-    /// The id with which this process registers.
-    incarnation_id: Uuid,
+    cold_start: ColdStart,
     publisher: Arc<Publisher>,
     settings: Settings,
     active: watch::Sender<Active>,
@@ -302,7 +302,7 @@ impl State {
     ) {
         let mut metrics = self.raft.metrics();
         loop {
-            self.observe();
+            self.observe().await;
             let room = self.in_flight.len() < bounds::CONTROLLER_PROPOSALS_IN_FLIGHT_MAX;
             let event = tokio::select! {
                 biased;
@@ -331,7 +331,7 @@ impl State {
     }
 
     /// Activates or deactivates this controller according to Raft's state.
-    fn observe(&mut self) {
+    async fn observe(&mut self) {
         let metrics = self.raft.metrics();
         let (leader, term, state, applied_term) = {
             let now = metrics.borrow_watched();
@@ -345,7 +345,7 @@ impl State {
         }
         // The first entry of this term is applied, and so is everything before it: decisions see all that was committed.
         if leads && self.active_term.is_none() && applied_term == Some(term) && self.in_flight.is_empty() {
-            self.stand_up(term);
+            self.stand_up(term).await;
         }
         let epoch = i32::try_from(term).expect("a term counts elections");
         self.publish_active(Active {
@@ -359,15 +359,17 @@ impl State {
         self.active.send_if_modified(|active| std::mem::replace(active, now) != now);
     }
 
-    fn stand_up(&mut self, term: u64) {
+    async fn stand_up(&mut self, term: u64) {
         let image = self.publisher.committed().image;
-        self.active_term = Some(ActiveTerm { term, image });
+        self.active_term = Some(ActiveTerm { term, image: image.clone() });
         if self.led == Some(term) {
             return;
         }
         self.led = Some(term);
         tracing::info!(epoch = term, "this node is the active controller");
         let voters: Vec<RaftId> = self.raft.voter_ids().collect();
+        // If the term ends meanwhile, the proposal is rejected.
+        let must_wait = self.cold_start.must_wait(&image, &voters).await;
         let stamp = self.stamp(term);
         let mut draft = self.active_term.as_ref().expect("it was set above").draft();
         draft.control(batches::leader_change(draft.base_offset, stamp, self.id.node, &voters));
@@ -379,11 +381,8 @@ impl State {
             let records = bootstrap_records(&context);
             draft.add(&records);
         }
-        let context = Context { image: draft.delta.image(), settings: &self.settings };
-        // A process that is registered has run beside an earlier active controller.
-        let registered = context.image.cluster.controller(self.id.node).map(|it| it.incarnation_id);
-        if registered != Some(self.incarnation_id) {
-            let record = await_partner(&context);
+        if must_wait {
+            let record = await_partner(&Context { image: draft.delta.image(), settings: &self.settings });
             draft.add(record.as_slice());
         }
         self.propose(draft, Vec::new());

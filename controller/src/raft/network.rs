@@ -73,7 +73,7 @@ impl Addresses {
     }
 
     /// A member's registered address, or the address where it was last seen if the registered one does not respond.
-    fn of(&self, id: &RaftId) -> Option<String> {
+    pub(crate) fn of(&self, id: &RaftId) -> Option<String> {
         let learned = self.learned.lock();
         let registered = self.given.get(&id.node).or_else(|| learned.in_log.get(id));
         let known = [registered, learned.seen.get(id)];

@@ -1,5 +1,7 @@
 //! Tests the commands that change the roles of a pair, and that only one of its clusters accepts writes.
 
+use std::process::Command;
+
 use serde_json::json;
 use tests::command::{Cli, weir};
 use tests::process::Node;
@@ -24,6 +26,24 @@ impl Site {
 
     fn run(&self, line: &str) {
         self.cli.run(line).out();
+    }
+
+    /// Copies the disk of the only node.
+    fn back_up(&mut self) {
+        let node = &mut self.nodes[0];
+        node.stop();
+        let copied =
+            Command::new("cp").arg("-a").arg(node.data()).arg(node.dir.path().join("backup")).status();
+        assert!(copied.unwrap().success());
+        Node::launch_all(&mut self.nodes);
+    }
+
+    fn restore(&mut self) {
+        let node = &mut self.nodes[0];
+        node.kill();
+        std::fs::remove_dir_all(node.data()).unwrap();
+        std::fs::rename(node.dir.path().join("backup"), node.data()).unwrap();
+        Node::launch_all(&mut self.nodes);
     }
 
     fn assert_state(&self, state: &str) {
@@ -108,6 +128,59 @@ fn a_running_primary_stops_at_a_forced_failover_and_rejoins() {
     west.run("mirror rejoin dr --execute");
     east.run("mirror rejoin dr --execute");
     east.await_records((0..10).chain(20..40));
+    east.cli.assert_fails("mirror replay dr --execute", "not the primary");
+    west.run("mirror replay dr --execute");
+    west.run("mirror replay dr --execute");
+    west.await_records(0..40);
+}
+
+#[test]
+fn a_standby_from_a_backup_of_its_time_as_the_primary_deletes_nothing() {
+    let [mut east, west] = paired(1);
+    east.back_up();
+    east.cli.produce("t", 10..20);
+    west.run("mirror switchover dr --execute");
+    west.cli.produce("t", 20..30);
+    east.restore();
+    east.assert_rejects_writes();
+    east.cli.await_rows("mirror list", &["state"], &json!([["deposed"]]));
+    west.run("mirror rejoin dr --execute");
+    east.await_records(0..30);
+    west.await_records(0..30);
+}
+
+#[test]
+fn a_failover_to_a_standby_from_an_old_backup_deletes_nothing() {
+    let [mut east, mut west] = paired(1);
+    west.back_up();
+    west.run("mirror switchover dr --execute");
+    west.cli.produce("t", 10..20);
+    east.run("mirror switchover dr --execute");
+    east.nodes[0].stop();
+    west.restore();
+    west.run("mirror failover dr --execute");
+    west.cli.produce("t", 20..30);
+    Node::launch_all(&mut east.nodes);
+    // The backup lacks two promotions, so the fail-over has the lower number.
+    east.run("mirror rejoin dr --execute");
+    east.run("mirror replay dr --execute");
+    east.await_records(0..30);
+    west.await_records(0..30);
+}
+
+#[test]
+fn a_standby_keeps_the_records_that_a_primary_from_an_old_backup_lacks() {
+    let [mut east, west] = paired(1);
+    east.back_up();
+    east.cli.produce("t", 10..20);
+    west.await_records(0..20);
+    east.restore();
+    east.cli.produce("t", 20..40);
+    west.await_records(0..20);
+    east.run("mirror rejoin dr --execute");
+    east.run("mirror replay dr --execute");
+    east.await_records(0..40);
+    west.await_records(0..40);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod faults;
 mod ledger;
+mod one_writer;
 mod operator;
 mod requests;
 mod sites;

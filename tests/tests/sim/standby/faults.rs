@@ -58,7 +58,7 @@ impl Disaster {
 }
 
 impl Sites {
-    fn cut_link(&self) {
+    pub(super) fn cut_link(&self) {
         for (_, near) in self.clusters[0].machines() {
             self.clusters[1].machines().for_each(|(_, far)| self.world().partition(near, far));
         }
@@ -82,7 +82,7 @@ impl Sites {
         }
     }
 
-    fn crash(&self, site: usize, victim: Victim, duration: Duration) {
+    pub(super) fn crash(&self, site: usize, victim: Victim, duration: Duration) {
         let cluster = &self.clusters[site];
         let mut ids = match victim {
             Victim::Broker => vec![cluster.brokers[self.below(3) as usize].0],

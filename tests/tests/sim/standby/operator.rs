@@ -38,7 +38,7 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    fn has_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         self.result.get().is_some()
     }
 
@@ -51,9 +51,13 @@ impl Attempt {
 impl Sites {
     /// Starts a command at the cluster that is not the primary.
     pub(super) fn begin(&self, command: Command) -> Attempt {
-        let client = self.admin(1 - self.primary());
-        let options =
-            pair::Options { whole_transactions: self.workload.ledger().cuts, ..self.options.clone() };
+        self.begin_at(1 - self.primary(), command, false)
+    }
+
+    pub(super) fn begin_at(&self, site: usize, command: Command, force: bool) -> Attempt {
+        let client = self.admin(site);
+        let whole_transactions = self.workload.ledger().cuts;
+        let options = pair::Options { whole_transactions, force, ..self.options.clone() };
         let limit = WaitLimit { timeout: Some(30 * SECOND) };
         let result = Arc::new(OnceLock::new());
         let slot = Arc::clone(&result);
@@ -86,7 +90,7 @@ impl Sites {
         self.complete(command, attempt, ATTEMPTS_MAX);
     }
 
-    fn await_step(&self, attempt: &Attempt, step: u64) {
+    pub(super) fn await_step(&self, attempt: &Attempt, step: u64) {
         let mut versions = BTreeSet::new();
         self.until("the command reaches its step", || {
             versions.extend(self.states().map(|state| state.version).into_iter().enumerate());

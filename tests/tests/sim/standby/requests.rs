@@ -23,7 +23,7 @@ const TOPIC: &str = "numbers";
 const UNCOPIED: &str = "uncopied";
 
 impl Sites {
-    fn start_quiet() -> Sites {
+    pub(super) fn start_quiet() -> Sites {
         let sites = Sites::start(1, Broken::default());
         sites.workload.ledger().is_stopped = true;
         sites

@@ -59,6 +59,11 @@ impl Progress {
         self.obstacle.clone().or_else(|| self.offline())
     }
 
+    /// Why a copy of this standby is not known to follow the primary.
+    pub(super) fn waiting(&self) -> Option<String> {
+        self.topics.values().find_map(|topic| topic.waiting.values().next().cloned())
+    }
+
     pub(super) fn copies(&self) -> Vec<NamedPartition> {
         let mut partitions = Vec::new();
         for topic in self.topics.values().filter(|topic| topic.is_copy) {

@@ -1,5 +1,7 @@
 //! Makes a former primary the standby. Its brokers first save the records that only it has.
 
+use std::time::Duration;
+
 use metadata::pair::calls::{Call, Step};
 use metadata::pair::{Pair, Phase};
 
@@ -8,6 +10,9 @@ use super::side::Side;
 use super::{Options, Outcome, conflict};
 use crate::wait_limit::{Deadline, WaitLimit};
 use crate::{AdminError, Client};
+
+/// How long the mirror of a standby gets to compare its copies with the primary.
+const COMPARISON_LIMIT: WaitLimit = WaitLimit { timeout: Some(Duration::from_secs(10)) };
 
 /// `client` may belong to either cluster: the promotion numbers decide which one follows.
 pub async fn rejoin(
@@ -28,9 +33,8 @@ pub async fn rejoin(
         return Err(conflict("neither cluster is the primary").with_advice("; see `weir mirror failover`"));
     }
     let deadline = wait_limit.deadline(client.host.clock().now());
-    let progress = side.progress(&follower, &deadline).await?;
     let cluster = &follower.cluster;
-    if follower.phase == Phase::Standby && progress.obstacle.is_none() {
+    if follower.phase == Phase::Standby && Box::pin(is_following(side, &follower)).await {
         return Ok(Outcome::unchanged(&primary, &format!("cluster {cluster} is the standby already")));
     }
     if !options.executes {
@@ -44,6 +48,13 @@ pub async fn rejoin(
     Box::pin(follow(side, &follower, &deadline)).await.map_err(|error| error.context(unfinished))?;
     let note = format!("`weir mirror replay {}` in the primary lists the saved records", options.name);
     Ok(Outcome::changed(&primary, vec![note]))
+}
+
+/// A copy that was not compared yet may have records that the primary has lost.
+async fn is_following(side: Side<'_>, standby: &Pair) -> bool {
+    let deadline = COMPARISON_LIMIT.deadline(side.client.host.clock().now());
+    let unknown = |it: &Progress| it.waiting().or_else(|| it.offline()).filter(|_| it.obstacle.is_none());
+    side.until(Call::Progress, standby, &deadline, unknown).await.is_ok_and(|it| it.obstacle.is_none())
 }
 
 async fn follow(side: Side<'_>, follower: &Pair, deadline: &Deadline) -> Result<(), AdminError> {
