@@ -117,6 +117,8 @@ mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 
 
 standby: build test-deps ## run five client libraries and Kafka Streams through switchovers and a fail-over of two secured clusters
 	STANDBY=long cargo test --release --locked --workspace --test migration running_clients -- --include-ignored --nocapture --test-threads 1
+	cargo test --release --locked --workspace --test migration roles:: -- --ignored --nocapture
+	WEIR_SIM_SEEDS=24 cargo test --release --locked --workspace --test sim standby:: -- --nocapture
 
 upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=a5a8a259, and roll back (the first run builds it)
 	RELEASED_WEIR="$(CURDIR)/target/released/$(FROM)/weir" cargo test --release --locked --workspace --test release rolling_upgrade -- --ignored --nocapture

@@ -131,9 +131,8 @@ fn start_group(
     let pending = submit(broker, image, fetch, is_only_group);
     let offsets = Box::pin(async move {
         let fetched = pending.await?;
-        if let Some(confirmation) = confirmation {
-            Box::pin(confirmation).await?;
-        }
+        let Some(confirmation) = confirmation else { return Ok(fetched) };
+        Box::pin(confirmation).await?;
         Ok(fetched)
     });
     PendingGroup { group, refused, submitted, offsets }

@@ -221,7 +221,10 @@ impl Rejoin {
     ) -> Result<(), RejoinError> {
         if let Some((tail, from)) = Box::pin(comparison::compare(primary, partition)).await? {
             let _permit = self.saves.acquire().await;
-            let records = Box::pin(tail.save(&LocalLog(partition), primary, saved_in)).await?;
+            let records = match self.context.config.broken.rejoins_without_saving {
+                true => 0,
+                false => Box::pin(tail.save(&LocalLog(partition), primary, saved_in)).await?,
+            };
             let saved = SavedEnd { leader_epoch, from, end: Offset(tail.offsets.end), commits: Vec::new() };
             partition.cut_saved(saved, self.context.host.clock().latest_ms()).await?;
             let (topic, index) = &tail.partition;

@@ -17,6 +17,8 @@ pub struct Broken {
     pub believes_clock: bool,
     /// The transaction coordinator sends markers before its decision is committed.
     pub sends_markers_early: bool,
+    /// A rejoin removes records without saving them.
+    pub rejoins_without_saving: bool,
     /// Markers lack the time of the coordinator's decision.
     pub omits_decision_times: bool,
     /// The transaction coordinator does not fence the earlier producer of a transactional id.

@@ -128,9 +128,7 @@ impl Log {
             Origin::Producer => match self.find_duplicate(&batch.header) {
                 Ok(Some(duplicate)) => return Ok(duplicate),
                 Ok(None) => None,
-                Err(ProducerError::OutOfOrderSequence { producer_id, .. })
-                    if self.accepts_gap(producer_id, config) && self.producers.follows_gap(&batch.header) =>
-                {
+                Err(ProducerError::OutOfOrderSequence { .. }) if self.may_skip_to(&batch.header, config) => {
                     None
                 }
                 Err(error) => return Err(error.into()),
@@ -184,6 +182,10 @@ impl Log {
             self.verifications.finish(&header, matches!(origin, Origin::Marker { transaction_version: 2.. }));
         }
         Ok(Appended { log_append_time_ms, ..self.appended(header.base_offset, rolled, now_ms, config) })
+    }
+
+    fn may_skip_to(&self, header: &BatchHeader, config: &LogConfig) -> bool {
+        self.accepts_gap(header.producer_id.0, config) && self.producers.follows_gap(header)
     }
 
     /// Whether the producer has not written since the last fail-over, which may have lost its newest batches.

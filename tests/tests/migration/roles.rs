@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 use tests::command::{Cli, weir};
-use tests::process::Node;
+use tests::process::{Node, runtimes};
 use tests::wait::WAIT;
 
 struct Site {
@@ -92,6 +92,19 @@ fn a_switchover_needs_execute_and_can_be_repeated() {
     west.cli.await_rows("mirror list", &["mirror"], &json!([]));
     west.assert_rejects_writes();
     east.cli.produce("t", 30..32);
+}
+
+#[test]
+#[ignore = "a measurement: `make standby`"]
+fn a_switchover_of_1000_partitions_reports_how_long_producers_waited() {
+    let [east, west] = paired(1);
+    east.run("topic create wide -p 1000");
+    let records: String = (0..10_000).map(|n| format!("{n}:{n}\n")).collect();
+    runtimes::run(east.cli.command("produce wide --key-separator :"), records.as_bytes());
+    for new in [&west, &east] {
+        eprintln!("{}", new.cli.run("mirror switchover dr --execute").out());
+        assert_eq!(new.cli.consume("wide -f earliest -e").len(), 10_000);
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A pair of clusters that are 100 ms apart, under load. A fault follows one step of each command.
 //!
-//! The seeds enumerate the combinations of steps and faults, and the default seeds cover all of them.
+//! The seeds enumerate the combinations of steps and faults. The default seeds cover every step, and the 24 seeds of
+//! `make standby` every combination.
 
 mod faults;
 mod ledger;
@@ -15,7 +16,7 @@ use controller::decide;
 use tests::sim::chaos::Outcome;
 use tests::sim::{Broken, seeds};
 
-use faults::{Disaster, FAULTS};
+use faults::Disaster;
 use operator::Command;
 use sites::{SECOND, Sites};
 
@@ -59,14 +60,13 @@ fn disaster(seed: u64, broken: Broken) -> Outcome {
 
 #[test]
 fn sim_switchovers_lose_and_repeat_nothing() {
-    let combinations = Command::Switchover.steps() * FAULTS.len() as u64;
-    seeds::check(switchovers, combinations.div_ceil(SWITCHOVERS_PER_SEED), &PROGRESS, 10);
+    seeds::check(switchovers, Command::Switchover.steps().div_ceil(SWITCHOVERS_PER_SEED), &PROGRESS, 10);
 }
 
 #[test]
 fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
     let progress = [&PROGRESS[..], &[ledger::SAVED]].concat();
-    seeds::check(disaster, Command::Failover.steps() * FAULTS.len() as u64, &progress, 5);
+    seeds::check(disaster, Command::Failover.steps(), &progress, 5);
 }
 
 #[test]
@@ -77,6 +77,12 @@ fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
         switch_over(sites, seed)
     };
     seeds::find_with(hasty, 4, Broken::default(), ledger::LOST_OFFSET);
+}
+
+#[test]
+fn sim_finds_a_rejoin_that_saves_nothing() {
+    let broken = broker::Broken { rejoins_without_saving: true, ..Default::default() };
+    seeds::find(disaster, DISASTER_VARIANTS, broken, ledger::LOST_RECORD);
 }
 
 #[test]

@@ -18,10 +18,13 @@ const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers", "server"
 /// Files in a `handlers` directory that serve no API key of their own.
 const NOT_HANDLERS: &[&str] = &[
     "consumer_quotas",
+    "pair_steps",
+    "referral",
     "repeated_groups",
     "share_in_flight",
     "share_request",
     "share_state_calls",
+    "standby",
     "mod",
     "forwarding",
 ];

@@ -13,6 +13,7 @@ pub(super) const SAVED: &str = "saved records";
 
 pub(super) const TWO_WRITERS: &str = "both clusters accept writes";
 pub(super) const SKIPPED: &str = "a consumer skipped a record";
+pub(super) const LOST_RECORD: &str = "an acknowledged record is lost";
 pub(super) const LOST_OFFSET: &str = "a committed offset is lost";
 pub(super) const FATAL: &str = "a producer got a fatal error";
 pub(super) const STUCK: &str = "no progress";
@@ -62,7 +63,7 @@ impl Ledger {
             if self.had_disaster && saved.contains(&record.value) {
                 self.findings.count(SAVED);
             } else {
-                self.findings.report("an acknowledged record is lost", format_args!("{record:?}"));
+                self.findings.report(LOST_RECORD, format_args!("{record:?}"));
             }
         }
         let mut seen = BTreeSet::new();

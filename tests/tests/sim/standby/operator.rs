@@ -80,7 +80,8 @@ impl Sites {
         let attempt = self.begin(command);
         let Some(combination) = combination else { return self.complete(command, attempt, 1) };
         let step = combination % command.steps();
-        let fault = FAULTS[(combination / command.steps()) as usize % FAULTS.len()];
+        // Consecutive combinations differ in both, so that a few seeds see most faults.
+        let fault = FAULTS[(combination / command.steps() + 3 * step) as usize % FAULTS.len()];
         self.await_step(&attempt, step);
         tracing::info!(?command, step, ?fault, "injecting a fault");
         if matches!(fault, Fault::OnlyCommand) || self.below(4) == 0 {
