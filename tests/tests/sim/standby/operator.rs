@@ -122,7 +122,9 @@ impl Sites {
                 self.workload.ledger().cuts = false;
             }
             self.pass(2 * SECOND * (errors.len() as u32 - 1));
-            attempt = self.begin(command);
+            // A cluster that restarts after its promotion waits for the lost partner, and advises --force.
+            let force = errors.last().is_some_and(|error| error.contains("waits to learn"));
+            attempt = self.begin_at(1 - self.primary(), command, force);
         }
         if command == Command::Failover {
             // Producers reuse the lost offsets before the consumers arrive.
