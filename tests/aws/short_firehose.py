@@ -207,7 +207,7 @@ class Firehose(FirehoseTest):
             **processing(processor("Lambda", LambdaArn=self.cluster.name_function(function))))
 
     def test_records_for_an_unreachable_splunk_go_to_the_bucket(self):
-        splunk = Endpoint(lambda _: {"code": 0})
+        splunk = Endpoint(lambda _: {"code": 0, "acks": {}})
         self.assert_outage_goes_to_the_bucket("Splunk", "splunk-failed", splunk, **PROMPTLY,
                                               HECEndpoint=splunk.url, HECEndpointType="Raw", HECToken="token")
 

@@ -249,7 +249,9 @@ fn commands_and_metrics_work_beside_a_move_of_the_balancer() {
     );
     cli.run("broker wait 4").out();
     cli.run("broker wait 5").out();
-    cli.run("cluster health").out();
+    WAIT.until("it is healthy", || cli.command("cluster health").output().unwrap().status.success());
+    let notes = |line: &str| String::from_utf8(cli.command(line).output().unwrap().stderr).unwrap();
+    assert!(notes("partition reassign t --cancel --dry-run").contains("starts its own moves again"));
     cli.run("partition reassign own --brokers 5 --execute --throttle 1MB/s").out();
     for entity in ["topic t", "topic own", "broker 5"] {
         assert!(!cli.run(&format!("config describe {entity}")).out().contains("throttled"), "{entity}");
@@ -261,4 +263,10 @@ fn commands_and_metrics_work_beside_a_move_of_the_balancer() {
     cli.run("config set broker default weir.balancer.mode=off").out();
     cli.run("broker drain 2 --cancel").out();
     WAIT.until("no copy stays", || ids(&partitions(&cli, "t")[0]["replicas"]).len() == 3);
+    WAIT.until("nothing is counted", || weir_json(&cli.0, "cluster balancer")["rack_violations"].is_null());
+
+    assert!(notes("controller unregister 4 --dry-run").contains("is a broker"));
+    drop(nodes.pop());
+    cli.await_rows("broker list", &["fenced"], &json!([[false], [false], [false], [false], [true]]));
+    cli.assert_fails("broker drain 5 --cancel", "broker 5 may still be cordoned");
 }

@@ -116,7 +116,14 @@ async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
     if client.is_dry_run && is_unknown_node(client, id).await? {
         return Err(format!("{what}: it is not registered"));
     }
-    Ok(Output::single(&[("node", id.into()), ("unregistered", true.into())]))
+    let mut output = Output::single(&[("node", id.into()), ("unregistered", true.into())]);
+    if client.is_dry_run && admin::cluster_state::brokers(client).await?.contains_key(&id) {
+        output.note(format!(
+            "node {id} is a broker, and a dry run cannot check that it is also a controller; to remove a broker, \
+             use `weir broker delete {id}`"
+        ));
+    }
+    Ok(output)
 }
 
 /// No request lists the registered controllers, but the validation of an empty change of settings looks the node up.

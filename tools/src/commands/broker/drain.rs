@@ -30,7 +30,7 @@ pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs
         }
     }
     if args.cancel {
-        state.add_reassignments(client).await?;
+        state.add_moves(client).await?;
         return cancel(&client.clone().with_dry_run(args.preview.dry_run), &state, &ids).await;
     }
     let cluster = Balance::read(client, &ids).await?;
@@ -67,10 +67,18 @@ pub(crate) async fn cancel(client: &Client, state: &ClusterState, ids: &[i32]) -
         );
     }
     for id in ids {
-        balance::revert_cordon(client, *id).await?;
+        if let Err(why) = balance::revert_cordon(client, *id).await {
+            output.failure(format!(
+                "broker {id} may still be cordoned, so repeat this command when it is running: {}",
+                why.full_message()
+            ));
+        }
     }
     if client.is_dry_run {
         output.note_dry_run();
+        return Ok(output);
+    }
+    if output.failed().is_err() {
         return Ok(output);
     }
     let who = names_of(ids);

@@ -20,8 +20,8 @@ pub(super) async fn describe(client: &Client) -> Result<Output, String> {
         ("proposed", status.proposed.into()),
         ("bytes_left", status.bytes_left.into()),
         ("done_in_ms", status.done_in_ms.into()),
-        ("lost_replicas", status.lost_replicas.into()),
-        ("rack_violations", status.rack_violations.into()),
+        ("lost_replicas", counted(&status, status.lost_replicas)),
+        ("rack_violations", counted(&status, status.rack_violations)),
         ("skew_percent", status.skew_percent.into()),
         ("slow_broker", status.slow_broker.into()),
         ("wanted_brokers", status.wanted_brokers.into()),
@@ -44,14 +44,19 @@ pub(super) async fn describe(client: &Client) -> Result<Output, String> {
     Ok(output)
 }
 
+/// A balancer that is off does not keep its counts current.
+fn counted(status: &Status, count: usize) -> Value {
+    (status.mode != balancer::Mode::Off).then_some(count).into()
+}
+
 fn text(status: &Status) -> String {
     let duration = |ms: u64| format_duration(ms as i64);
     let mut facts: Vec<(&str, Value)> = vec![
         ("mode", status.mode.name().into()),
         ("state", status.state().into()),
         ("checked", format!("{} ago, by broker {}", duration(status.age_ms), status.broker).into()),
-        ("lost_replicas", status.lost_replicas.into()),
-        ("rack_violations", status.rack_violations.into()),
+        ("lost_replicas", counted(status, status.lost_replicas)),
+        ("rack_violations", counted(status, status.rack_violations)),
         ("skew", status.skew_percent.map(|percent| format!("{percent} %")).into()),
         ("wanted_brokers", status.wanted_brokers.into()),
     ];

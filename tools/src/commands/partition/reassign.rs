@@ -356,6 +356,12 @@ pub(crate) async fn cancel(
     if targets.is_empty() {
         output.note("none of these partitions is being reassigned: there is nothing to cancel");
     }
+    if targets.iter().any(|(key, _)| state.partition(&key.0, key.1).is_some_and(|p| p.is_moved_by_balancer)) {
+        output.note(
+            "the balancer starts its own moves again; to prevent that, use `weir cluster maintenance`, or set \
+             weir.balancer.enable=false for the topic",
+        );
+    }
     refused.into_values().for_each(|why| output.failure(why));
     Ok(output)
 }
