@@ -53,6 +53,7 @@ fn disaster(seed: u64, broken: Broken) -> Outcome {
     sites.recover_old_primary(disaster);
     sites.execute(Command::Rejoin, Some(seed));
     sites.await_progress();
+    sites.check_consumers();
     sites.execute(Command::Switchover, None);
     sites.await_progress();
     sites.finish()

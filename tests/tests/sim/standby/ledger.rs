@@ -75,6 +75,17 @@ impl Ledger {
     pub(super) fn check_records(&mut self, logs: &Logs, saved: &BTreeSet<String>) {
         let acknowledged = std::mem::take(&mut self.acknowledged);
         self.check_logs(&acknowledged, logs, saved);
+        self.check_consumers(logs);
+    }
+
+    /// Whether every consumer has read the last record of its partition.
+    pub(super) fn has_read_ends(&self, logs: &Logs) -> bool {
+        self.read
+            .iter()
+            .all(|((_, index), read)| logs[index].last().is_none_or(|(_, value)| read.contains(value)))
+    }
+
+    pub(super) fn check_consumers(&mut self, logs: &Logs) {
         for ((consumer, partition), read) in &self.read {
             for (offset, value) in logs[partition].iter().filter(|(_, value)| !read.contains(value)) {
                 self.findings.report(SKIPPED, format_args!("{consumer}: {value} at {offset}"));

@@ -180,6 +180,24 @@ impl Sites {
 
     /// Stops the clients, and compares their ledger with the clusters.
     pub(super) fn finish(self) -> Outcome {
+        // A run that was cut short would seem to have lost and skipped records.
+        if !self.has_failed() {
+            self.compare();
+        }
+        let findings = std::mem::take(&mut self.workload.ledger().findings);
+        Outcome { trace: self.world().trace_hash(), broken: findings.broken, happened: findings.happened }
+    }
+
+    /// Checks that the consumers read all records that the primary has now.
+    pub(super) fn check_consumers(&self) {
+        let logs = self.read(self.primary(), RECORDS).logs;
+        self.until("the consumers catch up", || self.workload.ledger().has_read_ends(&logs));
+        if !self.has_failed() {
+            self.workload.ledger().check_consumers(&logs);
+        }
+    }
+
+    fn compare(&self) {
         self.workload.ledger().is_stopped = true;
         self.pass(2 * SECOND);
         self.await_equal_clusters();
@@ -191,8 +209,6 @@ impl Sites {
         let mut ledger = self.workload.ledger();
         ledger.check_records(&records.logs, &saved);
         ledger.check_transactions(&counts.logs, &saved);
-        let findings = std::mem::take(&mut ledger.findings);
-        let broken = [findings.broken, differences].concat();
-        Outcome { trace: self.world().trace_hash(), broken, happened: findings.happened }
+        ledger.findings.broken.extend(differences);
     }
 }
