@@ -19,14 +19,18 @@ pub async fn handle(
     if response.error_code != ErrorCode::None.code() {
         return Reply::Now(response);
     }
+    let image = broker.metadata.current();
+    // A client can be referred to its coordinator before it has the metadata of this cluster. Java would keep the
+    // refused connection, and never join its group.
+    let is_of_pair = |id: &Str| image.configs.pair().is_some_and(|pair| pair.partner == id.as_str());
+    let is_expected = |id: &Str| *id == broker.cluster_id || is_of_pair(id);
     // KIP-1242: the address now belongs to another broker than the client's metadata says.
     if let Some(cluster_id) = &request.cluster_id
-        && (*cluster_id != broker.cluster_id || request.node_id != broker.config.node_id)
+        && (!is_expected(cluster_id) || request.node_id != broker.config.node_id)
     {
         let error_code = ErrorCode::RebootstrapRequired.code();
         return Reply::Now(ApiVersionsResponse { error_code, ..Default::default() });
     }
-    let image = broker.metadata.current();
     if !broker.telemetry.is_wanted(&image.configs) {
         const TELEMETRY: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
         response.api_keys.retain(|entry| TELEMETRY.iter().all(|key| key.code() != entry.api_key));

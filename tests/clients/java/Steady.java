@@ -29,7 +29,7 @@ public class Steady {
                 String value = "record " + number;
                 producer.send(new ProducerRecord<>(topic, number % 3, null, value),
                     (written, error) -> System.out.println(error == null ? "acknowledged " + value : "failed " + error));
-                Thread.sleep(20);
+                Thread.sleep(100);
             }
             producer.flush();
             System.out.println("flushed");

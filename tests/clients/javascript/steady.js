@@ -24,7 +24,7 @@ async function produce() {
     const value = `record ${number}`
     await producer.send({ topic, messages: [{ value, partition: number % 3 }] })
     console.log('acknowledged', value)
-    await sleep(20)
+    await sleep(100)
   }
   console.log('flushed')
 }

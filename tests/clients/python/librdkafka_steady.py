@@ -25,7 +25,7 @@ def report_delivery(error: KafkaError | None, message: Message) -> None:
 def produce() -> None:
     producer = Producer({**ACCESS, "enable.idempotence": True})
     number = 0
-    while not select.select([sys.stdin], [], [], 0.02)[0]:
+    while not select.select([sys.stdin], [], [], 0.1)[0]:
         producer.produce(TOPIC, f"record {number}", partition=number % 3, callback=report_delivery)
         producer.poll(0)
         number += 1

@@ -77,14 +77,14 @@ fn await_count(sites: &Sites, site: usize, streams: &Program) {
         exact_count(sites, site)
     };
     LONG_WAIT
-        .every_ms(1000)
+        .every_ms(3000)
         .until_value(&format!("Kafka Streams counts to {lines}"), count, |count| *count >= lines);
 }
 
 /// Counts need not be exact after a fail-over.
 fn await_new_counts(sites: &Sites, site: usize, streams: &Program) {
     let before = sites.records(site, "counts").len();
-    LONG_WAIT.every_ms(1000).until("Kafka Streams continues", || {
+    LONG_WAIT.every_ms(3000).until("Kafka Streams continues", || {
         streams.assert_no_failure();
         sites.records(site, "counts").len() > before
     });

@@ -2,9 +2,10 @@
 
 mod services;
 
+use protocol::{ApiKey, ErrorCode};
 use serde_json::{Value, json};
 use tests::command::{Cli, weir_json};
-use tests::process::Node;
+use tests::process::{Node, requests};
 use tests::secured::Secured;
 use tests::wait::{LONG_WAIT as WAIT, ensure};
 
@@ -140,6 +141,16 @@ fn metrics_the_console_and_the_drill_show_a_growing_loss() {
         || west.failed_checks("--max-loss 5s"),
         |it| *it == ["settings"],
     );
+}
+
+#[test]
+fn a_broker_accepts_a_client_that_expects_the_other_cluster_of_its_pair() {
+    let [_east, west] = mirrored("--standby", &[]);
+    for (cluster, expected) in [("east", ErrorCode::None), ("north", ErrorCode::RebootstrapRequired)] {
+        let request = json!({"clientSoftwareName": "test", "clientSoftwareVersion": "1", "clusterId": cluster, "nodeId": 1});
+        let response = requests::send(&west.node.connect(), ApiKey::ApiVersions, request);
+        assert_eq!(response["errorCode"], expected.code(), "{cluster}");
+    }
 }
 
 #[test]

@@ -46,7 +46,7 @@ func produce(client library) {
 	for number := int32(0); len(ended) == 0; number++ {
 		pending.Add(1)
 		send(number%3, fmt.Appendf(nil, "record %d", number))
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 	}
 	check(<-ended)
 	pending.Wait()

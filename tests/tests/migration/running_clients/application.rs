@@ -12,7 +12,7 @@ use super::sites::{PASSWORD, Sites, USER};
 pub(super) const PARTITIONS: usize = 3;
 const ACKNOWLEDGED: &str = "acknowledged";
 /// More than a producer sends between two commits of its consumers.
-const PROGRESS_RECORDS: usize = 50;
+const PROGRESS_RECORDS: usize = 20;
 
 pub(super) struct Application {
     pub(super) topic: &'static str,
@@ -86,6 +86,10 @@ impl Application {
         LONG_WAIT.until(&format!("{name} has flushed"), || !self.program.lines("flushed").is_empty());
         let mut missing = self.numbers(ACKNOWLEDGED);
         self.await_read(missing.len() - PARTITIONS);
+        // A consumer that has not joined again can still read, but it cannot commit.
+        for group in self.groups() {
+            sites.await_offsets(site, &group, |row| row["lag"] == 0);
+        }
         let records = sites.records(site, self.topic);
         for partition in 0..PARTITIONS {
             let own = records.iter().filter(|record| record["partition"] == partition);

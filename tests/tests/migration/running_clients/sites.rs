@@ -21,6 +21,9 @@ const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=3",
     "transaction.state.log.num.partitions=3",
     "share.coordinator.state.topic.num.partitions=3",
+    // A share consumer that joins again may drop fetched records, which return when their locks expire.
+    "group.share.min.record.lock.duration.ms=5000",
+    "group.share.record.lock.duration.ms=5000",
     "group.initial.rebalance.delay.ms=0",
 ];
 
@@ -85,10 +88,14 @@ impl Sites {
     }
 
     pub(super) fn await_copied_offsets(&self, group: &str) {
-        WAIT.every_ms(500).until(&format!("the standby has the offsets of {group}"), || {
-            let output = self.clusters[1].admin(&["group", "describe", group, "-o", "json"], "");
+        self.await_offsets(1, group, |row| row["current_offset"].is_u64());
+    }
+
+    pub(super) fn await_offsets(&self, site: usize, group: &str, is_expected: fn(&Value) -> bool) {
+        WAIT.every_ms(500).until(&format!("cluster {site} has the offsets of {group}"), || {
+            let output = self.clusters[site].admin(&["group", "describe", group, "-o", "json"], "");
             let rows: Vec<Value> = serde_json::from_str(&output.out).unwrap_or_default();
-            let committed = rows.iter().filter(|row| row["current_offset"].is_u64());
+            let committed = rows.iter().filter(|row| is_expected(row));
             ensure(committed.count() == PARTITIONS, output.out + &output.err)
         });
     }
@@ -120,7 +127,11 @@ impl Sites {
             .arg(format!("ssl.truststore.location={}", self.authorities))
             .arg(format!("state.dir={}", cluster.dir.join("state").display()))
             .arg(format!("group.protocol={protocol}"))
-            .args(["processing.guarantee=exactly_once_v2", "replication.factor=-1"]);
+            .args([
+                "processing.guarantee=exactly_once_v2",
+                "replication.factor=-1",
+                "commit.interval.ms=500",
+            ]);
         Program::start("Kafka Streams", &mut command)
     }
 }
