@@ -88,7 +88,10 @@ fn record(json: &str) -> Result<Input<'static>, String> {
             "headers" => input.headers = headers(raw)?.into(),
             "timestamp" => {
                 let ms: Option<i64> = from_str(raw.get()).map_err(|_| must_be("milliseconds since 1970"))?;
-                input.timestamp_ms = ms.filter(|ms| *ms >= 0);
+                if ms.is_some_and(|ms| ms < -1) {
+                    return Err(must_be("milliseconds since 1970, or -1 for no time"));
+                }
+                input.timestamp_ms = ms;
             }
             "partition" => input.partition = from_str(raw.get()).map_err(|_| must_be("a whole number"))?,
             "topic" => input.topic = from_str(raw.get()).map_err(|_| must_be("a string"))?,
@@ -168,11 +171,17 @@ mod tests {
     }
 
     #[test]
+    fn a_record_without_a_time_stays_without_one() {
+        assert_eq!(read(r#"{"value":1,"timestamp":-1}"#).unwrap()[0].timestamp_ms, Some(-1));
+    }
+
+    #[test]
     fn a_mistake_never_becomes_a_record() {
         for text in [
             "text",
             "}",
             r#"{"key":"k"}"#,
+            r#"{"value":1,"timestamp":-2}"#,
             r#"{"Key":"k","value":1}"#,
             r#"{"value":"v"#,
             r#"{"value":{"base64":"?"}}"#,
