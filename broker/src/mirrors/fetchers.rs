@@ -110,7 +110,7 @@ fn source_leader(view: &View, image: &Image, partition: &Partition) -> Result<i3
     match topic.partitions.get(&partition.id.partition) {
         Some(found) if found.leader >= 0 => Ok(found.leader),
         Some(_) => waiting("it has no leader at the source"),
-        None => waiting("the source has no such partition"),
+        None => waiting("the source has no such partition; `weir topic alter --partitions` adds it there"),
     }
 }
 

@@ -27,14 +27,14 @@ pub fn next_step(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::RequestTimedOut => {
             "the operation may still complete; check the result, or increase --timeout. A majority of the controllers must be up"
         }
-        ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::NotController
-        | ErrorCode::BrokerNotAvailable => {
+        ErrorCode::CoordinatorNotAvailable => {
+            "try again in a moment, or in the primary if this cluster is a standby; see `weir cluster health`"
+        }
+        ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotController | ErrorCode::BrokerNotAvailable => {
             "try again in a moment; `weir cluster quorum` shows the active controller"
         }
         ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => {
-            "`weir topic describe --unavailable` shows the partitions without a leader"
+            "`weir topic describe --unavailable` shows the partitions without a leader. A standby rejects all writes"
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "`weir topic describe --under-replicated` shows the affected partitions"

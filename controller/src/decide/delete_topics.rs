@@ -81,10 +81,10 @@ pub fn delete_topics(
     Ok(Decision { records, response: DeleteTopicsResponse { responses, ..Default::default() } })
 }
 
-/// The records that allow brokers to delete the objects of these topics in the bucket.
+/// The records that allow brokers to delete the objects of these topics in the bucket, and a standby its copies.
 fn proofs(context: &Context<'_>, deleted: &[Uuid]) -> Vec<Record> {
-    if deleted.is_empty() || !context.image.features.has_weir_formats_2() || !producer_ids::has_store(context)
-    {
+    let is_needed = producer_ids::has_store(context) || context.image.configs.pair().is_some();
+    if deleted.is_empty() || !context.image.features.has_weir_formats_2() || !is_needed {
         return Vec::new();
     }
     let resource = ConfigResource::deleted_topics();

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use metadata::pair::objects::calls::ObjectChange;
-use metadata::pair::objects::{Kind, TOPIC_ID, deleted_ms};
+use metadata::pair::objects::comparison::Comparison;
+use metadata::pair::objects::{Key, Kind, TOPIC_ID, deleted_ms};
 use metadata::{Image, Mirror, Topic};
 use protocol::bounds;
 use protocol::messages::DeleteTopicsRequest;
@@ -28,6 +29,30 @@ pub(in crate::mirrors) async fn expire(context: Arc<MirrorContext>, mirror: Mirr
             delete(&context, topic).await;
         }
     }
+}
+
+/// The copies with records whose topics the primary lacks but has not deleted, as after a restore of its disks.
+/// Their grace period must not begin.
+pub(super) async fn lost(
+    context: &MirrorContext,
+    comparison: &Comparison<'_>,
+    changes: &[ObjectChange],
+) -> Vec<(Key, String)> {
+    const WHY: &str =
+        "the primary lacks this topic but has not deleted it; `weir mirror rejoin` saves its records";
+    let mut lost = Vec::new();
+    for ObjectChange { key, fields } in changes {
+        if key.kind == Kind::Topic
+            && Mirror::of_topic(comparison.image, &key.name) == Some(&comparison.mirror.name)
+            && let Some(topic) = comparison.image.topics.by_name(&key.name)
+            && fields.get(TOPIC_ID) != Some(&Some(topic.id.to_string()))
+            && !comparison.primary.deleted_topics.contains(&topic.id.to_string())
+            && !is_empty(context, topic).await
+        {
+            lost.push((key.clone(), WHY.to_owned()));
+        }
+    }
+    lost
 }
 
 /// Deletes those without records immediately if the primary has a new topic of the same name.

@@ -62,6 +62,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
         let comparison =
             Comparison { image: &image, mirror: &copying.mirror, services, primary: &last.content };
         let mut changes = comparison.changes();
+        missing.extend(deleted_topics::lost(context, &comparison, &changes).await);
         changes.retain(|change| !missing.contains_key(&change.key));
         if changes.is_empty() {
             missing.extend(comparison.withheld());

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::cluster_state::{self, ClusterState};
 use admin::deliveries::{self, State};
+use admin::mirrors::pair;
 use admin::reassignments::additions::Additions;
 use admin::{AdminError, Client, ErrorKind, balancer, each_broker, quorum};
-use futures_util::future::join4;
+use futures_util::future::join5;
+use metadata::pair::Phase;
 use protocol::history::ProblemKind;
 use protocol::messages::DescribeClusterRequest;
 
@@ -64,8 +66,9 @@ pub(super) async fn run(client: &Client) -> Result<Output, String> {
         ("partitions", partitions(client).await.unwrap_or_else(unknown)),
     ];
     // Each of these may wait for a node that hangs.
-    let all = join4(controllers(client), reported(client), deliveries(client), balancer(client));
-    let (controllers, reported, deliveries, balancer) = Box::pin(all).await;
+    let all =
+        join5(controllers(client), reported(client), deliveries(client), balancer(client), role(client));
+    let (controllers, reported, deliveries, balancer, role) = Box::pin(all).await;
     checks.insert(0, ("controllers", controllers.unwrap_or_else(unknown)));
     checks.extend(reported.unwrap_or_else(|error| vec![("connections", unknown(error))]));
     for (name, result) in [("deliveries", deliveries), ("balancer", balancer)] {
@@ -74,6 +77,7 @@ pub(super) async fn run(client: &Client) -> Result<Output, String> {
             result => checks.push((name, result.unwrap_or_else(|error| Status::Warning.because(error)))),
         }
     }
+    checks.extend(role.map(|finding| ("pair", finding)));
     let failed: Vec<&str> =
         checks.iter().filter(|(_, it)| it.status > Status::Warning).map(|it| it.0).collect();
     let facts = vec![("healthy", failed.is_empty().into())];
@@ -180,6 +184,31 @@ async fn balancer(client: &Client) -> Result<Finding, AdminError> {
     let status = balancer::status(&client.with_timeout(client.timeout)).await?;
     let blocked = status.is_blocked().then(|| status.summary());
     Ok(Status::Warning.if_any(blocked, "cluster balancer").unwrap_or(Status::Ok.because(status.summary())))
+}
+
+/// None unless the cluster reports that it belongs to a pair.
+async fn role(client: &Client) -> Option<Finding> {
+    let client = client.with_timeout(client.timeout);
+    let report = pair::status(&client).await.ok()?;
+    let own = report.pair?;
+    let state = format!("in state {}", own.phase.name());
+    let advice = |phase| match phase {
+        Phase::Deposed | Phase::Rejoining => Some(format!("see `weir mirror rejoin {}`", own.mirror)),
+        Phase::Promoting => Some(format!("see `weir mirror failover {}`", own.mirror)),
+        Phase::Waiting => Some("see `weir mirror list`".to_owned()),
+        Phase::Primary | Phase::Standby | Phase::Draining | Phase::Sealed => None,
+    };
+    if let Some(advice) = advice(own.phase) {
+        return Some(Status::Failing.because(format!("{state}, which accepts no writes; {advice}")));
+    }
+    if let Some(failure) = report.link_failure {
+        return Some(Status::Warning.because(format!("{state}; {failure}")));
+    }
+    let other = pair::partner_status(&client).await.ok().and_then(|it| it.pair);
+    Some(match other.and_then(|it| Some((it.phase.name(), advice(it.phase)?))) {
+        Some((name, advice)) => Status::Warning.because(format!("the partner is in state {name}; {advice}")),
+        None => Status::Ok.because(state),
+    })
 }
 
 #[cfg(test)]

@@ -76,6 +76,8 @@ pub struct Content {
     pub secrets_obstacle: Option<String>,
     /// The objects that the caller must leave as they are.
     pub ignored: BTreeSet<Key>,
+    /// The ids of the topics that the primary has deleted.
+    pub deleted_topics: BTreeSet<String>,
     pub services: Services,
 }
 

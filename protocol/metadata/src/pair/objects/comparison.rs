@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::calls::{Content, ObjectChange, Services};
 use super::notes::{self, Note};
 use super::{Fields, Key, Kind, PARTITIONS, REPLICAS, TOPIC_ID};
-use crate::{Image, Mirror, schema_validation};
+use crate::{ConfigResource, Image, Mirror, schema_validation};
 
 impl Content {
     /// It has the secrets only if there is no obstacle.
@@ -17,7 +17,9 @@ impl Content {
         let (withheld, objects): (Vec<_>, Vec<_>) =
             shared.partition(|(key, fields)| secrets_obstacle.is_some() && key.has_secret(fields));
         let withheld = withheld.into_iter().map(|(key, _)| key).collect();
-        Content { objects, withheld, secrets_obstacle, ignored, services }
+        let proofs = image.configs.values(&ConfigResource::deleted_topics()).into_iter();
+        let deleted_topics = proofs.flat_map(|values| values.keys()).map(ToString::to_string).collect();
+        Content { objects, withheld, secrets_obstacle, ignored, deleted_topics, services }
     }
 }
 
