@@ -140,7 +140,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 ##@ Measure
-.PHONY: bench bench-kafka scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console
+.PHONY: bench bench-kafka scale bench-transactions bench-groups bench-streams bench-tiered bench-zones bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
@@ -164,6 +164,9 @@ bench-streams: build test-deps ## measure how long stateful tasks of Kafka Strea
 
 bench-tiered: build test-deps ## measure tiered storage with MinIO: recent records, old records, a new replica of 10 GB
 	tests/bench/tiered.sh
+
+bench-zones: build test-deps ## measure and check the bytes between three zones, with and without the bucket, beside Kafka
+	tests/bench/zones.sh
 
 bench-commands: build test-deps ## measure `weir produce` and `weir consume` beside kcat
 	tests/bench/commands.sh

@@ -4,3 +4,5 @@ pub mod fetch_sessions;
 pub mod lifecycle;
 pub mod listeners;
 pub mod request_time_quotas;
+pub mod steering;
+pub mod zones;

@@ -13,6 +13,7 @@ mod counters;
 pub mod exposition;
 mod histogram;
 pub mod names;
+pub mod parcels;
 mod recent_durations;
 pub mod remote;
 mod requests;
@@ -23,6 +24,7 @@ mod text;
 pub mod topics;
 mod totals;
 mod transactions;
+pub mod zones;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -38,11 +40,13 @@ use wire::{CompletedRequest, Observer, Peer};
 use crate::metrics::telemetry::Telemetry;
 pub use counters::{Counter, Held};
 use histogram::{Histogram, Window};
+pub use parcels::ParcelMetrics;
 use requests::Requests;
 pub use share_state::ShareStateMetrics;
 pub use shares::ShareMetrics;
 pub use text::MetricsText;
 pub use transactions::TransactionMetrics;
+use zones::{ZoneConnections, ZoneCounters};
 
 /// The counters of one topic.
 #[derive(Debug, Default)]
@@ -121,6 +125,7 @@ pub struct TopicMetrics {
     pub topic: Str,
     counters: TopicCounters,
     pub remote: Arc<tiered::Counters>,
+    pub zones: ZoneCounters,
     shared: Arc<Shared>,
 }
 
@@ -215,6 +220,8 @@ pub struct Metrics {
     pub transactions: Arc<TransactionMetrics>,
     pub share_state: Arc<ShareStateMetrics>,
     pub shares: Arc<ShareMetrics>,
+    pub parcels: Arc<ParcelMetrics>,
+    zone_connections: ZoneConnections,
     busy: Mutex<BusySample>,
 }
 
@@ -252,6 +259,8 @@ impl Metrics {
             share_state: Arc::new(ShareStateMetrics::new(&registry, Arc::clone(&window))),
             shares: Arc::new(ShareMetrics::new(&registry, Arc::clone(&window))),
             transactions: Arc::new(TransactionMetrics::new(&registry, Arc::clone(&window))),
+            parcels: Arc::new(ParcelMetrics::new(&registry)),
+            zone_connections: ZoneConnections::new(&registry),
             requests: Requests::new(window),
             waiting,
             replication,
@@ -271,6 +280,7 @@ impl Metrics {
             topic: Str::from(topic),
             counters: TopicCounters::default(),
             remote: Arc::default(),
+            zones: ZoneCounters::default(),
             shared: Arc::clone(&self.shared),
         });
         topics.insert(metrics.topic.clone(), Arc::downgrade(&metrics));
@@ -329,5 +339,6 @@ impl Observer for Watcher {
 
     fn responded(&self, request: &CompletedRequest<'_>) {
         self.metrics.requests.record(request);
+        self.metrics.zone_connections.record(request);
     }
 }

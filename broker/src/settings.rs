@@ -4,6 +4,7 @@ pub mod broken;
 pub mod config;
 pub mod cordoned_dirs;
 pub mod http_config;
+pub mod parcels;
 pub mod throttled_partitions;
 pub mod tiering;
 pub mod topic_settings;

@@ -144,6 +144,19 @@ groups:
             Other brokers lead its partitions until it recovers. `weir cluster balancer` names it. Check its disks, its
             CPU and its network.
 
+      - alert: ReplicationBypassesBucket
+        expr: >-
+          sum by (namespace, job, instance) (rate(weir_replication_bytes_total{job="weir",path="fallback"}[5m]))
+          > 0.2 * sum by (namespace, job, instance) (rate(weir_replication_bytes_total{job="weir"}[5m]))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} replicates over the network instead of through the bucket.'
+          description: >-
+            Records are safe, but they cross zones. The store is slow or unavailable, or the broker lacks a permission.
+            Check its log. For a store that is always slow, raise weir.replication.bucket.timeout.ms.
+
       - alert: DiskDamagesRecords
         expr: weir_log_dir_damage_found_total{job="weir"} > 0
         labels:

@@ -61,6 +61,11 @@ envFrom:
 {{- if and (not $store.url) (or $store.endpoint $store.region $store.instanceMetadata $store.caSecret $credentials.secret) }}
 {{- fail "tieredStorage has no effect without a bucket: set tieredStorage.url, for example to s3://BUCKET/weir" }}
 {{- end }}
+{{- $settings := .Values.settings | default dict }}
+{{- $hasBucket := or $store.url (get $settings "weir.remote.storage.url") (get $settings "weir.replication.bucket.url") }}
+{{- if and (has (get $settings "weir.replication.via") (list "bucket" "auto")) (not $hasBucket) }}
+{{- fail "settings.weir.replication.via needs a bucket: set tieredStorage.url, for example to s3://BUCKET/weir" }}
+{{- end }}
 {{- if and $credentials.key (not $credentials.secret) }}
 {{- fail "tieredStorage.credentials.key needs a Secret: set tieredStorage.credentials.secret" }}
 {{- end }}

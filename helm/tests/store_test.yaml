@@ -97,3 +97,15 @@ tests:
     template: settings.yaml
     set: {tieredStorage.url: "s3://logs", settings: {remote.log.storage.system.enable: false}}
     asserts: [{failedTemplate: {errorPattern: "remove one of them"}}]
+  - it: brokers and controllers get the same path of replication
+    template: settings.yaml
+    values: [../ci/zones-values.yaml]
+    asserts:
+      - matchRegex: {path: 'data["0.properties"]', pattern: "\nweir.replication.via=auto\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "\nweir.replication.via=auto\nweir.zone.subnets=10.0.0.0/20=a,10.0.16.0/20=b"}
+  - it: replication through the bucket needs a bucket
+    values: [../ci/zones-values.yaml]
+    set: {tieredStorage.url: ""}
+    template: settings.yaml
+    asserts:
+      - failedTemplate: {errorPattern: "weir.replication.via needs a bucket"}

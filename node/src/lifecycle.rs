@@ -24,6 +24,7 @@ pub async fn serve(host: Host, mut plan: Plan) -> Result<(), NodeError> {
     }
     if let Some(config) = &mut plan.broker {
         config.bucket = remote_storage::open(&host, &config.server)?;
+        config.parcel_bucket = remote_storage::open_for_parcels(&host, &config.server)?;
     }
     let audit = match plan.audit.take() {
         Some(settings) => Some(settings.open(&host).await?),

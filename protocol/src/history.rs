@@ -25,6 +25,16 @@ pub enum Measure {
     /// The number of partitions that the broker leads.
     Leaders = 13,
     Groups = 14,
+    /// Record bytes between this broker and other zones.
+    ZoneProduced = 15,
+    ZoneConsumed = 16,
+    ZoneReplicated = 17,
+    /// Record bytes from and to clients whose zone is unknown.
+    ZoneUnknown = 18,
+    TopicZoneProduced = 19,
+    TopicZoneConsumed = 20,
+    TopicZoneReplicated = 21,
+    TopicZoneUnknown = 22,
 }
 
 /// What is wrong, from the most to the least urgent.
@@ -72,6 +82,14 @@ impl Measure {
             GroupLag,
             Leaders,
             Groups,
+            ZoneProduced,
+            ZoneConsumed,
+            ZoneReplicated,
+            ZoneUnknown,
+            TopicZoneProduced,
+            TopicZoneConsumed,
+            TopicZoneReplicated,
+            TopicZoneUnknown,
         ];
         all.into_iter().find(|measure| *measure as i8 == code)
     }
@@ -80,6 +98,7 @@ impl Measure {
         use Measure::*;
         match self {
             TopicBytesIn | TopicBytesOut | TopicRecordsIn | TopicSizeBytes => Scope::Topic,
+            TopicZoneProduced | TopicZoneConsumed | TopicZoneReplicated | TopicZoneUnknown => Scope::Topic,
             GroupLag => Scope::Group,
             _ => Scope::Cluster,
         }

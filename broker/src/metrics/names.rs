@@ -12,6 +12,7 @@ mod shares;
 mod strimzi;
 mod tiering;
 mod transactions;
+mod zones;
 
 use prometheus::proto::MetricType;
 
@@ -22,6 +23,7 @@ pub use shares::*;
 pub use strimzi::*;
 pub use tiering::*;
 pub use transactions::*;
+pub(crate) use zones::*;
 
 /// One family of series.
 #[derive(Clone, Copy, Debug)]

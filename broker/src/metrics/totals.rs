@@ -10,6 +10,8 @@ impl Metrics {
         self.transactions.write(&mut pages.fixed);
         self.share_state.write(pages);
         self.shares.write(pages).await?;
+        self.parcels.write(&mut pages.fixed);
+        super::zones::write(self, pages).await?;
         let waiting = [
             ("Fetch", &self.waiting.fetch),
             ("Produce", &self.waiting.produce),

@@ -16,6 +16,7 @@ use crate::settings::topic_settings::{CopyEnd, TopicSettings};
 pub struct CachedSettings {
     pub values: Arc<TopicSettings>,
     configs: Arc<metadata::Configs>,
+    features: Arc<metadata::Features>,
     metadata_end_offset: i64,
 }
 
@@ -24,12 +25,14 @@ impl CachedSettings {
         CachedSettings {
             values: Arc::new(TopicSettings::of(image, server, node_id, topic)),
             configs: Arc::clone(&image.configs),
+            features: Arc::clone(&image.features),
             metadata_end_offset: image.end_offset,
         }
     }
 
     fn is_as_new_as(&self, image: &Image) -> bool {
-        Arc::ptr_eq(&self.configs, &image.configs) || self.metadata_end_offset > image.end_offset
+        (Arc::ptr_eq(&self.configs, &image.configs) && Arc::ptr_eq(&self.features, &image.features))
+            || self.metadata_end_offset > image.end_offset
     }
 }
 

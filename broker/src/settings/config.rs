@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bucket::Bucket;
 use metadata::documents::{LEADER_SELECTOR, RACK_SELECTOR};
+use metadata::zones::{self, ListenerZones, Subnets, Via};
 use metadata::{ConfigResource, Image};
 use protocol::config::{
     Configs, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, parse_listeners,
@@ -55,6 +56,8 @@ pub enum ConfigError {
         BackupKey::SECRET_CHARS_MIN
     )]
     BackupKey,
+    #[error(transparent)]
+    Zones(#[from] zones::SettingError),
 }
 
 /// `weir.remote.backup.key`, unless it is empty.
@@ -101,6 +104,12 @@ pub struct BrokerConfig {
     pub volume_grower: Option<VolumeGrower>,
     /// The object store for tiered storage. None if `remote.log.storage.system.enable` is false.
     pub bucket: Option<Bucket>,
+    /// The store of `weir.replication.bucket.url`. Without it, parcels use `bucket`.
+    pub parcel_bucket: Option<Bucket>,
+    /// `weir.replication.via` in the file. Like the next two fields, a default of the cluster overrides it.
+    pub via: Via,
+    pub subnets: Subnets,
+    pub listener_zones: ListenerZones,
     /// Downloads the URLs that settings refer to. None disables downloads.
     pub text_fetcher: Option<TextFetcher>,
     /// None unless mirrors may use the AWS credentials of this process.
@@ -175,6 +184,10 @@ impl BrokerConfig {
             selects_replicas_by_rack: selects_by_rack(&server)?,
             volume_grower: None,
             bucket: None,
+            parcel_bucket: None,
+            via: Via::parse(&server.string(zones::VIA)),
+            subnets: Subnets::parse(&text(&server, zones::SUBNETS))?,
+            listener_zones: ListenerZones::parse(&text(&server, zones::LISTENERS))?,
             text_fetcher: None,
             aws_credentials: None,
             auditor: None,

@@ -13,6 +13,7 @@ use metadata::configs::Values;
 use metadata::documents::DocumentKind;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::pair::{self, Phase};
+use metadata::zones::{VIA, Via};
 use protocol::batch::{AppendRules, Compression, TimestampType};
 use protocol::config::{Configs, Value};
 use protocol::{InternalTopic, Str, bounds};
@@ -92,6 +93,8 @@ pub struct TopicSettings {
     pub compression: Option<Compression>,
     pub compression_level: Option<i32>,
     pub min_insync_replicas: usize,
+    /// `weir.replication.via`
+    pub via: Via,
     /// `unclean.leader.election.enable`
     pub allows_unclean_election: bool,
     /// `weir.flush.on.acknowledge`: records are flushed before they are acknowledged.
@@ -237,6 +240,7 @@ impl<'a> Lookup<'a> {
             compression,
             compression_level: level.map(|name| self.long(name) as i32),
             min_insync_replicas: self.size("min.insync.replicas").max(1) as usize,
+            via: Via::of(self.image, topic, Via::parse(&self.server.string(VIA))),
             allows_unclean_election: self.is_on("unclean.leader.election.enable"),
             flush_on_acknowledge: self.is_on("weir.flush.on.acknowledge"),
             checks_fetched_crcs: self.is_on("weir.fetch.check.crcs"),

@@ -198,6 +198,9 @@ fn check_broker(resource: &ConfigResource, values: &Values, present: &Values) ->
         return invalid(format!("{message}: [{names}]"));
     }
     for (name, value) in &changed {
+        if let Err(error) = metadata::zones::check_setting(name, value, !resource.name.is_empty()) {
+            return invalid(error.to_string());
+        }
         let of_listener = || config::setting_of_listener(name).filter(|d| d.mode != Mode::ReadOnly);
         let definition =
             config::server().get(name).or_else(|| config::broker_quota().get(name)).or_else(of_listener);

@@ -17,6 +17,7 @@ use protocol::messages::ConfigRecord;
 use crate::Record;
 use crate::chunked::ChunkedMap;
 use crate::pair::{self, Pair};
+use crate::zones::{self, ListenerZones, Subnets, Via};
 
 /// Kafka's `ConfigResource.Type` codes, which are powers of two, plus Weir's own. `resource_kinds` has the
 /// properties of each type.
@@ -91,6 +92,14 @@ pub struct Configs {
     resources: ChunkedMap<ConfigResource, Arc<Values>>,
     /// Parsed from its resource, because requests read it.
     pair: Option<Arc<Pair>>,
+    subnets: Option<Arc<Subnets>>,
+    listener_zones: Option<Arc<ListenerZones>>,
+    /// The number of resources whose `weir.replication.via` is not `network`.
+    via_count: usize,
+}
+
+fn sets_via(values: &Values) -> bool {
+    values.get(zones::VIA).is_some_and(|text| Via::parse(text) != Via::Network)
 }
 
 /// The layer that a value was found in, as reported by `DescribeConfigs`.
@@ -114,6 +123,19 @@ impl Configs {
 
     pub fn accepts_writes(&self) -> bool {
         self.pair().is_none_or(|pair| pair.phase.accepts_writes())
+    }
+
+    /// Whether a topic or the default of the cluster has a `weir.replication.via` other than `network`.
+    pub fn has_via(&self) -> bool {
+        self.via_count > 0
+    }
+
+    pub fn subnets(&self) -> Option<&Subnets> {
+        self.subnets.as_deref()
+    }
+
+    pub fn listener_zones(&self) -> Option<&ListenerZones> {
+        self.listener_zones.as_deref()
     }
 
     /// The configs set for a resource, if any.
@@ -169,11 +191,22 @@ impl Configs {
         if *resource == Pair::resource() && name.as_str() == pair::STATE {
             self.pair = value.map(|text| Arc::new(Pair::decode(text)));
         }
+        if *resource == ConfigResource::cluster_default() {
+            match name.as_str() {
+                zones::SUBNETS => self.subnets = value.and_then(|it| Subnets::parse(it).ok()).map(Arc::new),
+                zones::LISTENERS => {
+                    self.listener_zones = value.and_then(|it| ListenerZones::parse(it).ok()).map(Arc::new);
+                }
+                _ => {}
+            }
+        }
         let mut values = self.resources.get(resource).cloned().unwrap_or_default();
+        self.via_count -= usize::from(sets_via(&values));
         match value {
             Some(value) => Arc::make_mut(&mut values).insert(name.detached(), value.detached()),
             None => Arc::make_mut(&mut values).remove(name.as_str()),
         };
+        self.via_count += usize::from(sets_via(&values));
         if values.is_empty() {
             self.resources.remove(resource);
         } else {
@@ -183,7 +216,9 @@ impl Configs {
 
     /// Removes all configs of a resource, for example when a topic is deleted.
     pub(crate) fn remove(&mut self, resource: &ConfigResource) -> bool {
-        self.resources.remove(resource).is_some()
+        let removed = self.resources.remove(resource);
+        self.via_count -= usize::from(removed.as_deref().is_some_and(sets_via));
+        removed.is_some()
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> + '_ {

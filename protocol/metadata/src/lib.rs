@@ -26,8 +26,10 @@ pub mod quotas;
 pub mod record;
 pub mod resource_kinds;
 pub mod schema_validation;
+pub mod steering;
 pub mod topic_name;
 mod topics;
+pub mod zones;
 
 pub use acls::{Acl, Acls, authorize};
 pub use cluster::{Broker, Cluster, Controller, Endpoint, FeatureRange};

@@ -25,6 +25,29 @@ fn storage_traffic_and_cost_follow_from_the_load() {
 }
 
 #[test]
+fn the_bucket_replaces_traffic_between_zones_by_requests_where_it_pays() {
+    let bill = |rate: &str, via: &str| {
+        let prices = "--price-transfer 0.02 --price-put 5 --price-get 0.4";
+        let options =
+            format!("--in {rate} --retention 1h --disk-throughput 1GB/s {prices} --replication-via {via}");
+        sized(&offline(), &options, ["bucket_puts", "bucket_gets", "cost"])
+    };
+    assert_eq!(bill("100MiB/s", "network"), [0.0, 0.0, 17_109.38]);
+    let [puts, gets, cost] = bill("100MiB/s", "bucket");
+    assert_eq!([puts, gets], [65.7, 131.4], "25 objects a second, each with two readers");
+    assert!(cost > puts * 5.0 + gets * 0.4 && cost < 1000.0, "{cost}");
+    assert_eq!(bill("100MiB/s", "auto"), [puts, gets, cost]);
+    assert!(bill("300kB/s", "bucket")[2] > bill("300kB/s", "network")[2]);
+    assert_eq!(bill("300kB/s", "auto")[..2], [0.0, 0.0]);
+    let quiet = "--in 10kB/s --partitions 1000 --local-retention 1h --price-put 5";
+    let [[tiered], [backed_up]] =
+        ["", " --copy-delay 60s"].map(|more| sized(&offline(), &format!("{quiet}{more}"), ["cost"]));
+    assert!(tiered > 0.0 && tiered < backed_up && backed_up < 10.0, "{tiered} {backed_up}");
+    let values = offline().run("cluster size --in 9MB/s --replication-via auto -o helm").out();
+    assert!(values.contains("\n  weir.replication.via: auto\n"), "{values}");
+}
+
+#[test]
 fn disks_have_throughput_for_lagging_consumers_and_for_rebuilding_a_broker() {
     let names = ["disk_reads", "brokers"];
     assert_eq!(sized(&offline(), LOAD, names), [200.0, 3.0]);

@@ -64,6 +64,12 @@ pub struct ClusterSizeArgs {
     /// Consumers set client.rack, and read from a replica in their own zone
     #[arg(long)]
     pub fetch_from_follower: bool,
+    /// The weir.replication.via of all topics. For auto, producers are assumed to keep their rate through the bucket
+    #[arg(long, value_name = "MODE", value_parser = ["network", "bucket", "auto"], default_value = "network")]
+    pub replication_via: String,
+    /// With --local-retention: the weir.remote.copy.max.delay.ms of all topics, e.g. 60s
+    #[arg(long, value_name = "DURATION", value_parser = seconds, requires = "local_retention")]
+    pub copy_delay: Option<f64>,
     /// Highest use of CPU, memory and throughput at the peak, after the loss of a zone
     #[arg(long, value_name = "PERCENT", value_parser = fraction, default_value = "60")]
     pub utilization: f64,
@@ -97,6 +103,12 @@ pub struct ClusterSizeArgs {
     /// Price of a GiB between zones, for the sender and the receiver together
     #[arg(long, value_name = "PRICE", value_parser = number)]
     pub price_transfer: Option<f64>,
+    /// Price of a million PUT requests to the bucket
+    #[arg(long, value_name = "PRICE", value_parser = number)]
+    pub price_put: Option<f64>,
+    /// Price of a million GET requests to the bucket
+    #[arg(long, value_name = "PRICE", value_parser = number)]
+    pub price_get: Option<f64>,
     /// Output format; helm prints values for the chart
     // It has the id of the global option, so clap also passes its value to `Target`.
     #[arg(short = 'o', long = "output", value_parser = format(), default_value = "table")]

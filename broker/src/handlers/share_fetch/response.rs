@@ -12,6 +12,7 @@ use protocol::messages::share_fetch_response::{
 use protocol::{ErrorCode, Records};
 
 use super::Partitions;
+use crate::clients::zones;
 use crate::handlers::consumer_quotas;
 use crate::handlers::share_request::{Leaders, Outcome, ShareRequest, by_topic, explained};
 use crate::share_partitions::{Delivered, Source};
@@ -88,6 +89,7 @@ fn charge(share: &ShareRequest, sources: &[Source]) -> Duration {
     for source in sources {
         let metrics = &source.queue.partition.metrics;
         metrics.share_fetches.inc();
+        zones::count_consumed(&share.broker.config, &share.image, &share.cx, None, metrics, bytes(source));
         match source.result {
             Ok(_) => source.queue.partition.count_consumed(bytes(source)),
             Err(_) => metrics.failed_share_fetches.inc(),

@@ -161,8 +161,14 @@ fn configs_that_earlier_releases_do_not_know_need_weir_version_2() {
 #[test]
 fn configs_that_release_0_2_does_not_know_need_weir_version_3() {
     let mut world = World::new().with_brokers(1);
-    for name in ["weir.fetch.check.crcs", "weir.remote.restore.pending"] {
-        let set = change(4, "", &[(name, 0, Some("true"))]);
+    for (name, value) in [
+        ("weir.fetch.check.crcs", "true"),
+        ("weir.remote.restore.pending", "true"),
+        ("weir.replication.bucket.window.ms", "100"),
+        ("weir.replication.via", "auto"),
+        ("weir.zone.subnets", "10.0.0.0/8=a"),
+    ] {
+        let set = change(4, "", &[(name, 0, Some(value))]);
         world.set_level(WEIR_VERSION, 2);
         assert!(alter(&mut world, &set).1.contains("`weir cluster features set weir.version=3`"), "{name}");
         world.set_level(WEIR_VERSION, 3);

@@ -29,7 +29,7 @@ fn groups(visit: &Visit) -> [(&'static str, Vec<Entry>); 4] {
         is_shown.then_some(Entry { label, path, is_current })
     };
     let main = vec![
-        entry(true, "Overview", "/", &["/problems"]),
+        entry(true, "Overview", "/", &["/problems", "/zones"]),
         entry(true, "Topics", "/topics", &["/topic", "/message"]),
         entry(sees_groups, "Groups", "/groups", &["/group"]),
         entry(true, "Schemas", "/schemas", &["/schema"]),

@@ -3,6 +3,7 @@
 mod advice;
 mod findings;
 mod tiles;
+mod zones;
 
 use protocol::history::{Measure, ProblemKind};
 use protocol::messages::describe_cluster_response::Problem as Report;
@@ -28,6 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/", show),
         Route::get("/problems", problems),
+        Route::get(zones::PATH, zones::show),
         Route::get(tiles::PATH, tiles::of_services),
     ]
 }
@@ -58,6 +60,7 @@ async fn show(visit: Visit) -> Outcome {
         empty_groups: findings::empty_groups(&visit, &history).await,
     };
     let found = findings::collect(&visit, &evidence);
+    let has_racks = brokers.iter().flatten().any(|(_, broker)| broker.rack.is_some());
     let brokers =
         brokers.map(|all| format!("{} of {}", all.values().filter(|b| !b.is_fenced).count(), all.len()));
     let total = |measure| history.latest(measure).values().fold(0.0, |sum, value| sum + value);
@@ -81,7 +84,8 @@ async fn show(visit: Visit) -> Outcome {
             (widgets::empty("The charts and the state of the nodes need the DESCRIBE permission on the cluster."))
         }
     };
-    visit.page("Overview").refreshing().body(body)
+    let zones = html! { @if has_racks { a.button href=(visit.url(zones::PATH)) { (zones::TITLE) } } };
+    visit.page("Overview").actions(zones).refreshing().body(body)
 }
 
 /// Everything that has one kind of problem.

@@ -67,6 +67,13 @@ settings:
     if args.fetch_from_follower {
         text += "  replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
     }
+    if args.replication_via != "network" {
+        text += "  # This requires tieredStorage.url, and weir.zone.subnets or another source of the clients' zones.\n";
+        text += &format!("  weir.replication.via: {}\n", args.replication_via);
+    }
+    text.extend(
+        args.copy_delay.map(|it| format!("  weir.remote.copy.max.delay.ms: \"{:.0}\"\n", it * 1000.0)),
+    );
     // A retention that was read from a cluster is an average. As a setting, it could delete records too early.
     for (name, seconds) in [("retention", args.retention), ("local.retention", args.local_retention)] {
         text.extend(seconds.map(|seconds| format!("  log.{name}.ms: \"{:.0}\"\n", seconds * 1000.0)));

@@ -40,12 +40,14 @@ impl Rings {
     }
 
     /// Gives the free rings to the largest values. Sizes get none, because idle topics would occupy all of them.
+    /// Pages show only the newest value of a topic's traffic between zones.
     fn add_rings(&mut self, sample: &Sample) {
         let is_named = |(measure, _): &(Measure, Str)| measure.scope() != Scope::Cluster;
         let free = NAMED_RINGS_MAX - self.rings.keys().filter(|key| is_named(key)).count();
         let (mut named, of_broker): (Vec<_>, Vec<_>) = sample
             .iter()
             .filter(|(key, value)| **value != 0.0 && key.0 != Measure::TopicSizeBytes)
+            .filter(|(key, _)| !(Measure::TopicZoneProduced..=Measure::TopicZoneUnknown).contains(&key.0))
             .filter(|(key, _)| !self.rings.contains_key(*key))
             .partition(|(key, _)| is_named(key));
         named.sort_by(|one, other| other.1.total_cmp(one.1));

@@ -12,16 +12,20 @@ use super::rings::Sample;
 use crate::monitoring::collect::BrokerSources;
 
 /// The measures of a topic and of the whole broker, in the order of `Sampler::counts`.
-const TRAFFIC: [(Measure, Measure); 3] = [
+const TRAFFIC: [(Measure, Measure); 7] = [
     (Measure::TopicBytesIn, Measure::BytesIn),
     (Measure::TopicBytesOut, Measure::BytesOut),
     (Measure::TopicRecordsIn, Measure::RecordsIn),
+    (Measure::TopicZoneProduced, Measure::ZoneProduced),
+    (Measure::TopicZoneConsumed, Measure::ZoneConsumed),
+    (Measure::TopicZoneReplicated, Measure::ZoneReplicated),
+    (Measure::TopicZoneUnknown, Measure::ZoneUnknown),
 ];
 const HOUR_MS: f64 = 3_600_000.0;
 
 pub(super) struct Sampler {
     counted_at: Instant,
-    counts: BTreeMap<Str, [u64; 3]>,
+    counts: BTreeMap<Str, [u64; TRAFFIC.len()]>,
     lags: Sample,
 }
 
@@ -64,7 +68,15 @@ impl Sampler {
         let seconds = (now - std::mem::replace(&mut self.counted_at, now)).as_secs_f64();
         let before = std::mem::take(&mut self.counts);
         for topic in sources.metrics.topics() {
-            let counts = [topic.bytes_in.get(), topic.bytes_out.get(), topic.messages_in.get()];
+            let counts = [
+                topic.bytes_in.get(),
+                topic.bytes_out.get(),
+                topic.messages_in.get(),
+                topic.zones.produced.get(),
+                topic.zones.consumed.get(),
+                topic.zones.replicated.get(),
+                topic.zones.unknown_produced.get() + topic.zones.unknown_consumed.get(),
+            ];
             let before = before.get(&topic.topic).copied().unwrap_or_default();
             // The first sample has no interval to divide by.
             for (at, (of_topic, of_broker)) in TRAFFIC.into_iter().enumerate().filter(|_| seconds > 0.01) {

@@ -1,6 +1,8 @@
 //! The sizing model. Each row has a formula that refers to options and earlier rows. `make bench-size` checks the
 //! costs of CPU and memory.
 
+mod zones;
+
 use admin::balance::sizing::{
     CPU_SECONDS_PER_GIB_READ, CPU_SECONDS_PER_GIB_WRITTEN, CPU_US_PER_REQUEST, Capacity, DISK_GIB_MAX,
     Demand, REPLICAS_MAX, TLS_FACTOR,
@@ -22,6 +24,8 @@ const KIB_PER_CONNECTION: f64 = 64.0;
 const BUFFER_SECONDS: f64 = 0.25;
 /// The default of `weir.remote.upload.memory.bytes`.
 const UPLOAD_MIB: f64 = 64.0;
+/// The default of `weir.replication.bucket.memory.bytes`.
+const PARCELS_MIB: f64 = 256.0;
 /// Consumers that lag by less than this do not read from the disk.
 const PAGE_CACHE_SECONDS: f64 = 30.0;
 
@@ -68,6 +72,7 @@ impl Estimate {
         estimate.add_brokers(&demand, &capacity(args))?;
         estimate.add_resources(args);
         estimate.add_zone_traffic(args);
+        estimate.add_bucket_requests(args);
         estimate.add_costs(args);
         Ok(estimate)
     }
@@ -197,7 +202,8 @@ impl Estimate {
         self.add("cpu_used", cpu, "cores", formula);
         let formula = format!("{MIB_PER_NODE} MiB + partitions x 1 KiB");
         let node = self.add("node_memory", MIB_PER_NODE + partitions / 1024.0, "MiB", formula);
-        let uploads = args.local_retention.map_or(0.0, |_| UPLOAD_MIB);
+        let parcels = if args.replication_via == "network" { 0.0 } else { PARCELS_MIB };
+        let uploads = args.local_retention.map_or(0.0, |_| UPLOAD_MIB) + parcels;
         let buffers = (writes + self.get("reads")) * BUFFER_SECONDS
             + self.get("connections") * KIB_PER_CONNECTION / 1024.0
             + brokers * uploads;
@@ -234,18 +240,6 @@ impl Estimate {
         }
     }
 
-    fn add_zone_traffic(&mut self, args: &ClusterSizeArgs) {
-        let (zones, factor) = (self.get("zones"), self.get("replication_factor"));
-        let followers = factor - (factor / zones).floor().max(1.0);
-        let readable = if args.fetch_from_follower { factor.min(zones) } else { 1.0 };
-        let rate =
-            self.get("in") * (1.0 - 1.0 / zones + followers) + self.get("out") * (1.0 - readable / zones);
-        let formula = format!(
-            "(in x (1 - 1 / zones + {followers} followers) + out x (1 - {readable} / zones)) x {HOURS_PER_MONTH} h"
-        );
-        self.add("zone_traffic", rate * 3600.0 * HOURS_PER_MONTH / 1024.0, "GiB/month", formula);
-    }
-
     fn add_costs(&mut self, args: &ClusterSizeArgs) {
         let brokers = self.get("brokers");
         let hours = |name: &str, scale: f64, unit: &str| {
@@ -265,6 +259,8 @@ impl Estimate {
             ("cost_disk", args.price_disk, disk),
             ("cost_bucket", args.price_bucket, (self.get("bucket"), "bucket".to_owned())),
             ("cost_transfer", args.price_transfer, (self.get("zone_traffic"), "zone_traffic".to_owned())),
+            ("cost_put", args.price_put, (self.get("bucket_puts"), "bucket_puts".to_owned())),
+            ("cost_get", args.price_get, (self.get("bucket_gets"), "bucket_gets".to_owned())),
         ];
         let (mut total, mut priced, mut missing) = (0.0, Vec::new(), String::new());
         for (name, price, (amount, formula)) in items {

@@ -60,6 +60,7 @@ impl Load {
             ),
             (args.request_size < 1.0, "--request-size must be at least one byte"),
             (args.record_size == Some(0.0), "--record-size must be above 0"),
+            (args.copy_delay == Some(0.0), "--copy-delay must be above 0"),
             (args.core_speed < 0.1, "--core-speed must be at least 0.1"),
             (args.disk_throughput == 0.0, "--disk-throughput must be above 0"),
             (args.network_throughput == 0.0, "--network-throughput must be above 0"),
