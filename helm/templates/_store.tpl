@@ -62,7 +62,7 @@ envFrom:
 {{- fail "tieredStorage has no effect without a bucket: set tieredStorage.url, for example to s3://BUCKET/weir" }}
 {{- end }}
 {{- $settings := .Values.settings | default dict }}
-{{- $hasBucket := or $store.url (get $settings "weir.remote.storage.url") (get $settings "weir.replication.bucket.url") }}
+{{- $hasBucket := or $store.url (get $settings "weir.replication.bucket.url") }}
 {{- if and (has (get $settings "weir.replication.via") (list "bucket" "auto")) (not $hasBucket) }}
 {{- fail "settings.weir.replication.via needs a bucket: set tieredStorage.url, for example to s3://BUCKET/weir" }}
 {{- end }}

@@ -320,7 +320,7 @@ fn the_alerts_fire_only_for_lasting_problems() {
     if runtimes::have("promtool") {
         let mut command = runtimes::script();
         command.args(["promtool", "test", "rules"]);
-        let subjects = ["tiered", "delivery", "placement", "mirror"];
+        let subjects = ["tiered", "delivery", "placement", "mirror", "zone"];
         command.args(subjects.map(|subject| root().join(format!("tests/{subject}_alerts.yaml"))));
         let output = runtimes::output(command, b"");
         assert_eq!(output.code, 0, "{output:?}");
