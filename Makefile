@@ -15,7 +15,7 @@ help: ## list the targets
 run: build ## build, then start a node on 127.0.0.1:9092 with a schema registry, and its data in ./weir-data
 	exec target/release/weir server --dev
 
-demo: ## run three nodes with traffic, groups, a queue and a delivery until Ctrl-C; builds only if there is no binary
+demo: ## run four nodes with traffic, groups, functions, a stream and a delivery until Ctrl-C; builds only if there is no binary
 	@test -x target/release/weir || $(MAKE) build
 	@examples/demo.sh
 
@@ -31,7 +31,7 @@ deps: ## install missing system packages
 install: build ## install the stripped binary under PREFIX=/usr/local
 	install -D --strip target/release/weir $(DESTDIR)$(PREFIX)/bin/weir
 
-package: build ## build a tarball, a Debian package and a container image in target/package
+package: build ## build a tarball, a Debian package, a wheel and two container images in target/package
 	tools/package/package.sh
 
 package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice
@@ -101,6 +101,7 @@ deliveries: build test-deps ## test deliveries with all real destinations and re
 	cargo test --release --locked --workspace --no-fail-fast --test sinks --test iceberg -- --include-ignored
 	cargo test --release --locked --workspace --lib pyarrow -- --ignored
 	cargo test --release --locked --workspace --test deliveries -- --include-ignored debezium:: import::
+	cargo test --release --locked --workspace --test release first_steps -- --ignored
 
 functions: build test-deps ## test functions, with 50 kills of runners, handlers and brokers
 	FUNCTION_KILLS=50 cargo test --release --locked --workspace --test deliveries functions::
