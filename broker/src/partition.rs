@@ -15,10 +15,12 @@
 
 mod admin;
 mod append;
+mod carried;
 mod checkpoint;
 mod cleaning;
 pub mod comparison;
 mod damage;
+mod entry;
 mod failure;
 mod flushing;
 mod follower;
@@ -55,11 +57,12 @@ use tokio::sync::Notify;
 
 use crate::disks::log_dirs::Dir;
 use crate::metrics::TopicMetrics;
-use crate::partition::waiters::{Isolation, Parked, Waiters};
+use crate::partition::waiters::{Isolation, Parked, Waiters, Wake};
 use crate::settings::broken::Broken;
 
 pub use admin::{DeleteRecordsError, ReplayError};
 pub use append::{AppendError, AppendRequest, CommitWait};
+pub use carried::Carried;
 pub use cleaning::{Cleaned, CleaningPace};
 pub use damage::{CHECK_STEP_BYTES, DamageByDir, Suspect};
 pub use flushing::RequiredFlush;
@@ -151,6 +154,7 @@ struct State {
     copy: mirrored::CopyFlow,
     tiers: tiers::Tiers,
     waiters: Waiters,
+    recent: carried::RecentBatches,
     measured: LogMeasure,
     traffic: traffic::Traffic,
 }
@@ -216,6 +220,7 @@ impl Partition {
             copy: mirrored::CopyFlow::default(),
             tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),
+            recent: carried::RecentBatches::default(),
             measured: LogMeasure::default(),
             traffic: traffic::Traffic::new(now),
         };
@@ -281,9 +286,11 @@ impl Partition {
     pub(crate) fn park(
         self: &Arc<Self>,
         (parked, place): (&Arc<Parked>, usize),
-        isolation: Isolation,
+        wake: impl Into<Wake>,
         seen: &Offsets,
     ) -> Option<ParkGuard> {
+        let wake: Wake = wake.into();
+        let isolation = wake.isolation;
         let mut state = self.state();
         let (now, beyond) = (state.offsets, seen.readable_end(isolation));
         // Consumers wait at followers too.
@@ -292,11 +299,11 @@ impl Partition {
         if now != *seen || !may_wait {
             parked.note(place);
         }
-        if !may_wait || now.readable_end(isolation) > beyond {
+        if !may_wait || now.readable_end(isolation) > beyond || (wake.at_any_change && now != *seen) {
             parked.wake();
             return None;
         }
-        let id = state.waiters.park((parked, place), isolation, beyond);
+        let id = state.waiters.park((parked, place), wake, beyond);
         Some(ParkGuard { partition: Arc::downgrade(self), id })
     }
 

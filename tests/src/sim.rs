@@ -24,6 +24,7 @@ pub mod tiered;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
+pub mod zones;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,6 +42,7 @@ use protocol::{Str, Uuid};
 use tokio::sync::watch;
 use wire::SecurityProtocol;
 
+use self::zones::Replication;
 use crate::group_sim::SESSION;
 
 /// The cluster's id; every directory of a simulated cluster is formatted with it.
@@ -179,6 +181,9 @@ pub struct Cluster {
     pub active_log: ActiveLog,
     pub layout: Layout,
     pub store: SimStore,
+    /// The store of `weir.replication.bucket.url`.
+    pub parcel_store: SimStore,
+    pub replication: Replication,
     running: Arc<Mutex<Running>>,
     broken: Broken,
 }
@@ -186,14 +191,27 @@ pub struct Cluster {
 impl Cluster {
     /// Starts its machines on empty disks.
     pub fn start(seed: u64, layout: Layout, broken: Broken) -> Cluster {
-        Cluster::start_at(Arc::new(World::new(seed)), Site::FIRST, SimStore::new(seed), layout, broken)
+        Cluster::start_at(
+            Arc::new(World::new(seed)),
+            Site::FIRST,
+            seed,
+            Replication::of(seed),
+            layout,
+            broken,
+        )
     }
 
     /// Starts a second cluster with the same layout in the same world. The driver is close to both.
     pub fn start_partner(&self, round_trip: Duration) -> Cluster {
-        let store = SimStore::new(self.world.random());
-        let partner =
-            Cluster::start_at(Arc::clone(&self.world), Site::SECOND, store, self.layout, self.broken);
+        let seed = self.world.random();
+        let partner = Cluster::start_at(
+            Arc::clone(&self.world),
+            Site::SECOND,
+            seed,
+            self.replication,
+            self.layout,
+            self.broken,
+        );
         for (_, near) in self.machines() {
             partner.machines().for_each(|(_, far)| self.world.set_distance(near, far, round_trip));
         }
@@ -205,7 +223,18 @@ impl Cluster {
         self.controllers.iter().chain(&self.brokers)
     }
 
-    fn start_at(world: Arc<World>, site: Site, store: SimStore, layout: Layout, broken: Broken) -> Cluster {
+    fn start_at(
+        world: Arc<World>,
+        site: Site,
+        seed: u64,
+        replication: Replication,
+        mut layout: Layout,
+        broken: Broken,
+    ) -> Cluster {
+        let (store, parcel_store) = (SimStore::new(seed), SimStore::new(!seed));
+        if replication != Replication::OfLayout && layout.racks == 0 {
+            layout.racks = zones::COUNT;
+        }
         let controllers: Vec<(i32, Node)> =
             (1..=layout.controllers).map(|id| (id, world.node(&site.controller(id)))).collect();
         let brokers: Vec<(i32, Node)> =
@@ -214,8 +243,19 @@ impl Cluster {
             brokers.iter().for_each(|(_, machine)| machine.keep_cache());
         }
         let (active_log, running) = Default::default();
-        let cluster =
-            Cluster { world, site, controllers, brokers, active_log, layout, store, running, broken };
+        let cluster = Cluster {
+            world,
+            site,
+            controllers,
+            brokers,
+            active_log,
+            layout,
+            store,
+            parcel_store,
+            replication,
+            running,
+            broken,
+        };
         if layout.changes_voters {
             cluster.format_first_voters();
         }
@@ -327,8 +367,10 @@ impl Cluster {
         let min_isr = (Str::from("min.insync.replicas"), Str::from("2"));
         let secured = self.layout.is_secured.then(security::properties).into_iter().flatten();
         let tiered = self.is_tiered().then(|| (Str::from(tiered::ENABLED.0), Str::from(tiered::ENABLED.1)));
-        let replicas = self.layout.settings.iter().find(|(name, _)| *name == "default.replication.factor");
-        let replicas = replicas.map(|(name, value)| (Str::from(*name), Str::from(*value)));
+        let shared = self.replication.settings().iter().chain(self.layout.settings);
+        let shared =
+            shared.filter(|(name, _)| ["default.replication.factor", metadata::zones::VIA].contains(name));
+        let shared = shared.map(|(name, value)| (Str::from(*name), Str::from(*value)));
         let config = ControllerConfig {
             node_id: id,
             voters: if self.layout.changes_voters { Vec::new() } else { self.voters() },
@@ -341,7 +383,7 @@ impl Cluster {
             } else {
                 SESSION_TIMEOUT
             },
-            properties: std::iter::once(min_isr).chain(secured).chain(tiered).chain(replicas).collect(),
+            properties: std::iter::once(min_isr).chain(secured).chain(tiered).chain(shared).collect(),
             text_fetcher: None,
             auditor: None,
             kv: KvKind::Journal,
@@ -396,6 +438,7 @@ impl Cluster {
             })
             .chain(secured)
             .chain(expiring)
+            .chain(self.replication.settings())
             .chain(self.layout.settings)
             .map(|(name, value)| (*name, value.replace("{id}", &id.to_string())));
         let rack = id.checked_rem(self.layout.racks).map(|rack| ("broker.rack", format!("r{rack}")));
@@ -420,6 +463,7 @@ impl Cluster {
         let host = self.machine(id).host();
         let store = self.running().stores.get(&id).unwrap_or(&self.store).clone();
         config.bucket = self.is_tiered().then(|| store.bucket_of(id, &host));
+        config.parcel_bucket = (self.layout.racks > 0).then(|| self.parcel_store.bucket_of(id, &host));
         let (inner, running) = (host.clone(), Arc::clone(&self.running));
         drop(host.spawn("broker", async move {
             let lock = || running.lock().unwrap_or_else(PoisonError::into_inner);

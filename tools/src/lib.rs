@@ -86,15 +86,20 @@ fn produce_records(args: ProduceArgs) -> Result<(), String> {
     let (config, registry) = with_registry(&args.target, &args.encoding.registry)?;
     let target = args.target.clone();
     let creates = !target.is_dry_run;
-    let summary =
-        block_on(move |host| Box::new(produce::run(Client::new(host, &config, creates), registry, args)))?;
+    let summary = block_on(move |host| {
+        Box::new(produce::run(Client::new(host, &config, creates).staying_in_zone(true), registry, args))
+    })?;
     let advice = if target.is_dry_run { "" } else { "; the records were written, so do not send them again" };
     write(&target, summary).map_err(|error| format!("{error}{advice}"))
 }
 
 fn write_records(args: ConsumeArgs) -> Result<(), String> {
     let (config, registry) = with_registry(&args.target, &args.decoding.registry)?;
-    block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), registry, args)))
+    // Only leaders serve share groups.
+    let stays = args.share.is_none();
+    block_on(move |host| {
+        Box::new(consume::run(Client::new(host, &config, false).staying_in_zone(stays), registry, args))
+    })
 }
 
 fn manage_functions(cli::FunctionArgs { target, command }: cli::FunctionArgs) -> Result<(), String> {
@@ -106,8 +111,14 @@ fn manage_functions(cli::FunctionArgs { target, command }: cli::FunctionArgs) ->
         cli::FunctionCommand::Run(args) => {
             let (config, registry) = with_registry(&target, &args.registry)?;
             let shown = target.clone();
+            let stays = !args.share;
             let preview = block_on(move |host| {
-                Box::new(function::run(Client::new(host, &config, false), target, registry, *args))
+                Box::new(function::run(
+                    Client::new(host, &config, false).staying_in_zone(stays),
+                    target,
+                    registry,
+                    *args,
+                ))
             })?;
             preview.map_or(Ok(()), |output| write(&shown, output))
         }
@@ -162,7 +173,9 @@ type Shown = Box<dyn Future<Output = Result<Output, String>> + Send>;
 fn show(target: &Target, command: impl FnOnce(Client) -> Shown + Send + 'static) -> Result<(), String> {
     let config = client_config::of(target)?;
     let is_dry_run = target.is_dry_run;
-    let output = block_on(move |host| command(Client::new(host, &config, false).with_dry_run(is_dry_run)))?;
+    let output = block_on(move |host| {
+        command(Client::new(host, &config, false).staying_in_zone(false).with_dry_run(is_dry_run))
+    })?;
     write(target, output)
 }
 

@@ -11,15 +11,17 @@
 //! files, which the connection sends from the page cache. As in Kafka, an unknown or unauthorized partition does not
 //! end the wait.
 
+mod entries;
 mod followers;
 mod quotas;
 mod response;
 mod session;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use host::Instant;
 use metadata::{Image, Topic};
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
@@ -30,6 +32,7 @@ use wire::{Context, Operation, Reply, Resource};
 
 use self::response::{partition_response, refused_all};
 use self::session::{name_of, session_request};
+use super::relay;
 use crate::broker::Broker;
 use crate::clients::fetch_sessions::{
     FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef,
@@ -37,8 +40,8 @@ use crate::clients::fetch_sessions::{
 use crate::errors::Coded;
 use crate::metrics::Held;
 use crate::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
-use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Offsets, Partition, ReadError, ReadRequest, Tier};
+use crate::partition::waiters::{Isolation, Wake};
+use crate::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> Reply<FetchResponse> {
     let limit = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -84,6 +87,11 @@ struct Fetch {
     follower: Option<(i32, i64)>,
     /// The follower may send its next fetch before it has this response (`replica_fetchers/pipeline.rs`).
     can_overlap: bool,
+    takes_references: bool,
+    /// A follower sends this request for one of its consumers.
+    is_relayed: bool,
+    /// When this request stops waiting for leaders. The first call to one sets it.
+    relay_deadline: OnceLock<Instant>,
     /// The rack of a consumer that should read from a nearby replica.
     rack: Option<Str>,
     /// The request has a negative `max_bytes`, so its reads fail.
@@ -101,13 +109,14 @@ struct Availability {
     offsets: Offsets,
     tier: Tier,
     left_out_bytes: u64,
+    referenced_bytes: u64,
     is_final: bool,
 }
 
 impl Availability {
     fn of(fetched: &Fetched) -> Availability {
-        let Fetched { offsets, left_out_bytes, is_final, .. } = *fetched;
-        Availability { offsets, tier: fetched.tier.clone(), left_out_bytes, is_final }
+        let Fetched { offsets, left_out_bytes, referenced_bytes, is_final, .. } = *fetched;
+        Availability { offsets, tier: fetched.tier.clone(), left_out_bytes, referenced_bytes, is_final }
     }
 }
 
@@ -122,12 +131,17 @@ impl Reader for Fetch {
             Err(error) => Err(*error),
         };
         match read {
-            Ok(((response, sent), Availability { offsets, tier, left_out_bytes, is_final })) => {
+            Ok((
+                (response, sent),
+                Availability { offsets, tier, left_out_bytes, referenced_bytes, is_final },
+            )) => {
                 // A client that must truncate its log or switch to another replica needs the response immediately.
                 let may_wait = response.diverging_epoch.end_offset < 0 && response.preferred_read_replica < 0;
-                let bytes = response.records.as_ref().map_or(0, Records::len);
+                let has_commit =
+                    offsets.high_watermark.0 > request.high_watermark && request.unsent_offset().is_some();
+                let bytes = response.records.as_ref().map_or(0, Records::len) + referenced_bytes;
                 let (may_wait, download) = match tier {
-                    Tier::Local => (may_wait && !is_final, None),
+                    Tier::Local => (may_wait && !is_final && !has_commit, None),
                     // As in Kafka, `min_bytes` does not apply to remote records.
                     Tier::Remote => (bytes == 0, None),
                     Tier::Downloading(download) => (true, Some(download)),
@@ -148,6 +162,10 @@ impl Reader for Fetch {
                 download: None,
             },
         }
+    }
+
+    fn wake(request: &PartitionRequest, isolation: Isolation) -> Wake {
+        request.wake(isolation)
     }
 
     fn take_changed(&self) -> Vec<Entry<PartitionRequest>> {
@@ -184,8 +202,14 @@ impl Fetch {
             requested.iter_mut().for_each(|partition| partition.sent = None);
         }
         let has_rack = follower.is_none() && cx.version >= 11 && !request.rack_id.is_empty();
+        if has_rack {
+            crate::clients::zones::note_consumer(&broker.config, &image, &cx, &request.rack_id);
+        }
         let rack = (has_rack && broker.config.selects_by_rack_in(&image)).then(|| request.rack_id.detached());
         let fetch = Fetch {
+            takes_references: follower.is_some() && cx.version >= 12 && !request.wants_bytes,
+            is_relayed: relay::is_relayed(&broker, &cx),
+            relay_deadline: OnceLock::new(),
             broker,
             cx,
             image,
@@ -268,7 +292,10 @@ impl Fetch {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         let name = topic.name().ok_or(ErrorCode::UnknownTopicId)?;
-        if self.follower.is_none() && !self.cx.allowed(Operation::Read, Resource::topic(name)) {
+        if self.follower.is_none()
+            && !self.is_relayed
+            && !self.cx.allowed(Operation::Read, Resource::topic(name))
+        {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         self.image.topics.by_name(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
@@ -307,11 +334,12 @@ impl Fetch {
             last_fetched_epoch: requested.last_fetched_epoch,
             isolation,
             follower: self.follower.map(|(id, _)| id),
-            leader_only: self.follower.is_some() || self.cx.version < 11,
+            leader_only: self.follower.is_some() || self.needs_leader(partition),
             bytes_max: if is_held_back { 0 } else { of_partition.min(limits.bytes_max) },
             at_least_one: limits.at_least_one && !is_held_back,
             whole_batches: self.has_quota,
             checks_crcs: self.follower.is_none() && self.checks_crcs(partition),
+            takes_references: self.takes_references,
         };
         partition.metrics.fetch_requests.inc();
         if let Some((redirect, offsets)) = self.redirect(partition, requested) {
@@ -329,6 +357,9 @@ impl Fetch {
                 }
                 let availability = Availability::of(&fetched);
                 Ok((self.result_of(requested.partition, &request, fetched), availability))
+            }
+            Err(ReadError::Leader(LeaderError::NotLeader)) if !request.leader_only => {
+                Box::pin(self.read_at_leader(partition, &request)).await
             }
             Err(error) => {
                 partition.metrics.failed_fetch_requests.inc();

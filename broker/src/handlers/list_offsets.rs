@@ -20,6 +20,7 @@ use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, Str, bounds};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::relay;
 use crate::broker::Broker;
 use crate::errors::Coded;
 use crate::partition::waiters::Isolation;
@@ -50,11 +51,19 @@ type RemoteLookup = ((usize, usize), Lookup);
 pub async fn handle(
     broker: Arc<Broker>,
     cx: Context,
+    request: ListOffsetsRequest,
+) -> Reply<ListOffsetsResponse> {
+    relay::handle(broker, cx, request, handle_here).await
+}
+
+async fn handle_here(
+    broker: Arc<Broker>,
+    cx: Context,
     mut request: ListOffsetsRequest,
 ) -> Reply<ListOffsetsResponse> {
-    let mut denied = Vec::new();
+    let (mut denied, is_relayed) = (Vec::new(), relay::is_relayed(&broker, &cx));
     request.topics.retain(|topic| {
-        let is_allowed = cx.allowed(Operation::Describe, Resource::topic(&topic.name));
+        let is_allowed = is_relayed || cx.allowed(Operation::Describe, Resource::topic(&topic.name));
         denied.extend((!is_allowed).then(|| refused_topic(topic, ErrorCode::TopicAuthorizationFailed)));
         is_allowed
     });

@@ -13,6 +13,7 @@ use wire::{Context, Operation, Reply, Resource, ResourceType};
 
 use super::{referral, standby};
 use crate::broker::Broker;
+use crate::clients::steering;
 use crate::cluster::auto_creation::Requester;
 use crate::cluster::topic_view::{self, PartitionView};
 
@@ -29,7 +30,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
         return Reply::Now(MetadataResponse::default());
     }
     let listener = if is_for_referral { &request.listener } else { &cx.listener().name };
-    let reply = ResponseBuilder { broker: &broker, cx: &cx, listener, image: &image, request: &request };
+    let zone = steering::zone_of(&broker.config, &image, &cx, request.steering).filter(|_| !is_for_referral);
+    let reply =
+        ResponseBuilder { broker: &broker, cx: &cx, listener, zone, image: &image, request: &request };
     if standby::is_referred(&cx, &image)
         && let Some(response) = Box::pin(reply.of_partner()).await
     {
@@ -102,6 +105,8 @@ struct ResponseBuilder<'a> {
     broker: &'a Arc<Broker>,
     cx: &'a Context,
     listener: &'a Str,
+    /// The zone in which the client is kept.
+    zone: Option<&'a str>,
     image: &'a Image,
     request: &'a MetadataRequest,
 }
@@ -214,11 +219,13 @@ impl ResponseBuilder<'_> {
     }
 
     fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
+        let via = self.broker.config.via;
+        let zone = self.zone.filter(|_| metadata::steering::is_steered(self.image, &topic.name, via));
         let mut response = MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id,
             is_internal: topic_view::is_internal(&topic.name),
-            partitions: topic.partitions.iter().map(|(index, p)| self.partition(*index, p)).collect(),
+            partitions: topic.partitions.iter().map(|(index, p)| self.partition(*index, p, zone)).collect(),
             ..Default::default()
         };
         self.add_operations(&mut response, &topic.name);
@@ -233,7 +240,7 @@ impl ResponseBuilder<'_> {
         }
     }
 
-    fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
+    fn partition(&self, index: i32, partition: &Partition, zone: Option<&str>) -> MetadataResponsePartition {
         let view = PartitionView::new(self.image, self.listener, partition);
         let mut response = MetadataResponsePartition {
             partition_index: index,
@@ -244,7 +251,10 @@ impl ResponseBuilder<'_> {
             offline_replicas: view.offline_replicas(),
             ..Default::default()
         };
-        if !view.has_reachable_leader() {
+        if let Some(zone) = zone {
+            response.leader_id = steering::reachable_entry(self.image, self.cx, partition, zone);
+        }
+        if !view.is_reachable(response.leader_id) {
             let is_known = self.image.cluster.broker(partition.leader).is_some();
             let lacks_listener = is_known && self.cx.version >= 6;
             let error =

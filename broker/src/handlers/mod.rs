@@ -25,6 +25,7 @@ pub mod produce;
 pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
 mod referral;
+pub mod relay;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_heartbeat;

@@ -11,6 +11,7 @@ use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, Offse
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::relay;
 use crate::broker::Broker;
 use crate::errors::Coded;
 
@@ -19,8 +20,17 @@ pub async fn handle(
     cx: Context,
     request: OffsetForLeaderEpochRequest,
 ) -> Reply<OffsetForLeaderEpochResponse> {
+    relay::handle(broker, cx, request, handle_here).await
+}
+
+async fn handle_here(
+    broker: Arc<Broker>,
+    cx: Context,
+    request: OffsetForLeaderEpochRequest,
+) -> Reply<OffsetForLeaderEpochResponse> {
     let image = broker.metadata.current();
-    let is_broker = cx.allowed(Operation::ClusterAction, Resource::CLUSTER);
+    let is_broker =
+        relay::is_relayed(&broker, &cx) || cx.allowed(Operation::ClusterAction, Resource::CLUSTER);
     let mut response = OffsetForLeaderEpochResponse::default();
     for topic in &request.topics {
         let is_allowed = is_broker || cx.allowed(Operation::Describe, Resource::topic(&topic.topic));

@@ -4,6 +4,7 @@
 //! other members can take the records in the meantime.
 
 mod response;
+mod steering;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +78,9 @@ pub async fn handle(
     Reply::later(async move {
         let _held = Held::new(&share.broker.metrics.waiting.share_fetch);
         let acknowledged = share.acknowledged().await;
+        if !partitions.refused.is_empty() {
+            Box::pin(steering::end(&share.broker, &share.cx, &partitions.refused)).await;
+        }
         let (clock, session, settings) = (share.broker.host.clock(), &*share.session, &*share.settings);
         Fetch { clock, session, settings, demand, budget, arrived, deadline }
             .run(&mut partitions.sources)

@@ -15,6 +15,7 @@ use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use security::{is_from_broker, is_from_registered_broker};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::relay;
 use crate::broker::Broker;
 use crate::coordinators::Marker;
 use crate::transactions::by_topic;
@@ -24,10 +25,21 @@ pub async fn handle(
     cx: Context,
     request: WriteTxnMarkersRequest,
 ) -> Reply<WriteTxnMarkersResponse> {
+    relay::handle(broker, cx, request, handle_here).await
+}
+
+async fn handle_here(
+    broker: Arc<Broker>,
+    cx: Context,
+    request: WriteTxnMarkersRequest,
+) -> Reply<WriteTxnMarkersResponse> {
     // In this order, neither a broker nor an administrator leaves a denial in the audit log.
     let is_broker = is_from_registered_broker(&cx, &broker.metadata.current()) || is_from_broker(&cx);
     let may = |operation| cx.allowed(operation, Resource::CLUSTER);
-    let is_allowed = is_broker || may(Operation::Alter) || may(Operation::ClusterAction);
+    let is_allowed = is_broker
+        || relay::is_relayed(&broker, &cx)
+        || may(Operation::Alter)
+        || may(Operation::ClusterAction);
     if is_broker {
         // Exempts the connection from request quotas. It carries the requests of all producers.
         cx.mark_as_follower();

@@ -98,7 +98,7 @@ pub(super) async fn fetch(
         let is_joined = one.position.offset == one.log_end;
         let last_epoch = if version >= DIVERGENCE_FROM && is_joined { one.position.last_epoch } else { -1 };
         let offset = one.position.offset.0;
-        (one.id(), FetchState { leader_epoch: -1, offset, last_epoch, log_start: -1 })
+        (one.id(), FetchState { leader_epoch: -1, offset, last_epoch, log_start: -1, awaits_commits: false })
     });
     let wanted: Vec<_> = wanted.collect();
     let saying = line.session.next(&wanted);

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use host::{DiskGone, Fs};
 use metadata::documents::Gate;
+use metadata::zones::Via;
 use protocol::Str;
 use protocol::batch::Batch;
 use protocol::ids::{LeaderEpoch, Offset};
 use storage::{Appended, LeaderBatch, Log, Origin};
 use tokio::sync::oneshot;
 
+use super::carried::{Carried, RecentBatch};
 use super::flushing::RequiredFlush;
 use super::waiters::Commit;
 use super::{LeaderError, Partition, State};
@@ -129,9 +131,18 @@ impl Partition {
     }
 
     /// Like [`Partition::append_as_leader`], but leaves the flush to the caller, so that it can overlap with others.
-    pub async fn append_before_flush(
+    pub fn append_before_flush(
         self: &Arc<Self>,
         request: AppendRequest,
+    ) -> impl Future<Output = Result<(Appended, i32, Option<RequiredFlush>), AppendError>> {
+        self.append_carried(request, None)
+    }
+
+    /// Like [`Partition::append_before_flush`]. The followers that hold the batch get a reference instead of its bytes.
+    pub async fn append_carried(
+        self: &Arc<Self>,
+        request: AppendRequest,
+        carried: Option<Carried>,
     ) -> Result<(Appended, i32, Option<RequiredFlush>), AppendError> {
         let (partition, always_flushes) = (Arc::clone(self), request.settings.flush_on_acknowledge);
         let job = move |fs: &Fs| {
@@ -139,11 +150,19 @@ impl Partition {
             let epoch = partition.state().check_append(&log, partition.id.partition, &request)?;
             let AppendRequest { batch, origin, settings, now_ms, .. } = request;
             let (bytes, records) = (batch.size_bytes() as u64, batch.header.record_count.max(0) as u64);
+            let crc = batch.header.crc;
             let batch = LeaderBatch { batch, origin, epoch, timestamp_type: settings.timestamp_type, now_ms };
             let appended = log.append(fs, batch, &settings.log)?;
             let mut state = partition.state();
             assert_eq!(state.membership.leader_epoch, epoch.0, "the lock of the log holds the leader epoch");
             partition.count_append(&mut state, &appended, records, bytes);
+            if settings.via != Via::Network && !appended.duplicate {
+                state.recent.push(
+                    epoch.0,
+                    log.high_watermark(),
+                    RecentBatch::new(&appended, bytes, crc, carried),
+                );
+            }
             state.observe(&mut log);
             Ok::<_, AppendError>((appended, epoch))
         };

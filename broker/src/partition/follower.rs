@@ -10,15 +10,20 @@
 //! log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::{DiskGone, Fs};
+use metadata::zones::Via;
 use protocol::batch::batches;
 use protocol::ids::{LeaderEpoch, Offset};
 use storage::{AppendMark, Authority, Log};
 
 use super::{Partition, Role, State};
 use crate::settings::topic_settings::TopicSettings;
+
+/// A follower counts as having consumers for this long after their last fetch.
+const READER_MEMORY: Duration = Duration::from_secs(60);
 
 /// Why a follower did not apply a response of its leader.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +61,8 @@ pub struct Position {
     pub awaits_checkpoint: bool,
     /// Records must be flushed before the next fetch reports them. This happens after an epoch change.
     pub must_flush: bool,
+    /// The last high watermark that the leader has reported, if clients of this replica wait for the next one.
+    pub high_watermark: Option<Offset>,
 }
 
 /// The leader's response to a fetch.
@@ -85,6 +92,11 @@ impl State {
         }
     }
 
+    fn has_clients(&self) -> bool {
+        self.settings().is_some_and(|settings| settings.via != Via::Network)
+            || self.replication.read_at.is_some_and(|at| self.context.clock.now() < at + READER_MEMORY)
+    }
+
     fn check_follower(&self, leader_epoch: i32) -> Result<(), FollowError> {
         let is_current = self.membership.leader_epoch == leader_epoch || self.context.broken.ignores_epochs;
         let follows = self.membership.role == Role::Follower && is_current;
@@ -102,7 +114,8 @@ impl Partition {
             state.durability.counts_flushed && state.durability.flushed_end < state.offsets.log_end;
         let last_epoch = if state.context.broken.never_truncates { -1 } else { state.last_record_epoch };
         let awaits_checkpoint = log_start < state.offsets.log_start;
-        Some(Position { offset, last_epoch, log_start, awaits_checkpoint, must_flush })
+        let high_watermark = state.has_clients().then_some(state.replication.leader_high_watermark);
+        Some(Position { offset, last_epoch, log_start, awaits_checkpoint, must_flush, high_watermark })
     }
 
     /// Whether this replica lacks committed records, or does not know the leader's high watermark yet.

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use host::{DiskGone, Fs};
+use host::{DiskGone, Fs, Instant};
 use protocol::ErrorCode;
 use protocol::ids::Offset;
 use protocol::messages::alter_partition_response::PartitionData;
@@ -51,6 +51,8 @@ pub(super) struct Replication {
     pub(super) epoch_start: Offset,
     /// On a follower: the last high watermark that the leader reported.
     pub(super) leader_high_watermark: Offset,
+    /// On a follower: when a consumer last fetched from it.
+    pub(super) read_at: Option<Instant>,
 }
 
 impl Replication {
@@ -60,6 +62,7 @@ impl Replication {
             followers: Followers::default(),
             epoch_start: log.log_end_offset(),
             leader_high_watermark: Offset::NONE,
+            read_at: None,
         }
     }
 }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
+use protocol::messages::fetch_response::BatchReference;
 use protocol::{Chunk, Records, Region, bounds};
 use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits, Slice};
 use tiered::{Download, Lookup, RemoteError};
 
+use super::carried::Split;
 use super::followers::Follower;
 use super::remote_reads::RemoteSlice;
 use super::role::expected_epoch;
@@ -73,6 +75,8 @@ pub struct ReadRequest {
     pub whole_batches: bool,
     /// Verify the checksums first, for a reader that may not do that. Damage is then repaired or reported.
     pub checks_crcs: bool,
+    /// Replace the batches that the follower holds with references.
+    pub takes_references: bool,
 }
 
 /// The result of a read from one partition.
@@ -85,6 +89,9 @@ pub struct Fetched {
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The epoch and end offset after which the reader's log diverges.
     pub diverging: Option<(i32, Offset)>,
+    /// For followers: the batches that are left out of `records`, and their size.
+    pub references: Vec<BatchReference>,
+    pub referenced_bytes: u64,
     /// For followers: when the records were appended.
     pub append_marks: Vec<AppendMark>,
     /// For followers: the records reach the log end, and all have the epoch of the follower's last record.
@@ -122,6 +129,8 @@ impl Fetched {
             records: Records::default(),
             aborted: None,
             diverging: None,
+            references: Vec::new(),
+            referenced_bytes: 0,
             append_marks: Vec::new(),
             completes_epoch: false,
             left_out_bytes: 0,
@@ -129,9 +138,27 @@ impl Fetched {
             tier: Tier::Local,
         }
     }
+
+    fn set_records(&mut self, region: Option<FileRegion>, split: Option<Split>) {
+        self.records = records_of(region);
+        if let Some(split) = split
+            && let [Chunk::Region(all)] = self.records.chunks()
+        {
+            let rest = split.ranges.iter().map(|range| {
+                let (position, length) = (all.position + range.start, range.end - range.start);
+                Chunk::Region(Region { source: Arc::clone(&all.source), position, length })
+            });
+            self.records = Records::from(rest.collect::<Vec<_>>());
+            (self.references, self.referenced_bytes) = (split.references, split.referenced_bytes);
+        }
+    }
 }
 
 impl State {
+    fn decides_range(&self) -> bool {
+        self.membership.role == Role::Leader || self.context.broken.follower_decides_truncation
+    }
+
     fn check_reader(&self, request: &ReadRequest) -> Result<(), LeaderError> {
         match self.check_leader(expected_epoch(request.leader_epoch)) {
             Err(LeaderError::NotLeader) if self.membership.role == Role::Follower && !request.leader_only => {
@@ -218,8 +245,12 @@ impl Partition {
     ) -> Result<LocalRead, ReadError> {
         let partition = Arc::clone(self);
         match self.disk().read(move |fs| partition.read_log(fs, &request, from)).await? {
-            // The leader may have an offset that a follower lacks. OFFSET_OUT_OF_RANGE would make the consumer reset.
-            Err(ReadError::OutOfRange) if self.role() != Role::Leader => Err(LeaderError::NotLeader.into()),
+            // The leader may have an offset that a follower lacks. Both results would make the consumer move.
+            Err(ReadError::OutOfRange) | Ok(LocalRead::Done(Fetched { diverging: Some(_), .. }))
+                if !self.state().decides_range() =>
+            {
+                Err(LeaderError::NotLeader.into())
+            }
             Err(ReadError::OutOfRange)
                 if request.follower.is_none() && self.is_copied_again(request.offset) =>
             {
@@ -231,8 +262,11 @@ impl Partition {
 
     /// Serves a reader that is at the end of the log, without a disk job.
     fn nothing_new(&self, request: &ReadRequest) -> Result<Option<Fetched>, ReadError> {
-        let state = self.state();
+        let mut state = self.state();
         state.check_reader(request)?;
+        if state.membership.role == Role::Follower {
+            state.replication.read_at = Some(state.context.clock.now());
+        }
         if let Some(follower) = request.follower
             && (!state.membership.replicas.contains(&follower) || follower == state.membership.node_id)
         {
@@ -252,7 +286,7 @@ impl Partition {
 
     fn read_log(&self, fs: &Fs, request: &ReadRequest, from: Offset) -> Result<LocalRead, ReadError> {
         let mut log = self.log();
-        let (offsets, readable_end, new_replicas_start, last_epoch) = {
+        let (offsets, readable_end, new_replicas_start, last_epoch, has_references) = {
             let state = self.state();
             state.check_reader(request)?;
             (
@@ -260,6 +294,8 @@ impl Partition {
                 state.readable_end(request.isolation),
                 state.tiers.new_replicas_start,
                 state.last_record_epoch,
+                request.takes_references
+                    && state.recent.covers(state.membership.leader_epoch, &state.offsets, from),
             )
         };
         let mut fetched = Fetched::nothing(offsets);
@@ -308,8 +344,10 @@ impl Partition {
         let depth =
             if request.checks_crcs { Some(Depth::Records) } else { catches_up.then_some(Depth::Headers) };
         let check = log.begin_slice_check(fs, &slice, depth)?;
+        let holder = request.follower.filter(|_| has_references).zip(size(&slice));
+        let split = holder.and_then(|(id, length)| self.state().recent.split(id, slice.base_offset, length));
         drop(log);
-        fetched.records = records_of(slice.region);
+        fetched.set_records(slice.region, split);
         Ok(match check {
             Some(check) => LocalRead::Unchecked(Box::new((fetched, check))),
             None => LocalRead::Done(fetched),

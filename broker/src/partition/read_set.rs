@@ -18,7 +18,7 @@ use host::{Clock, Instant};
 use protocol::ErrorCode;
 use tiered::Download;
 
-use super::waiters::{Isolation, Parked};
+use super::waiters::{Isolation, Parked, Wake};
 use super::{Offsets, ParkGuard, Partition};
 
 /// One partition of a set.
@@ -73,6 +73,9 @@ pub trait Reader {
         entry: &Entry<Self::Request>,
         limits: Limits,
     ) -> impl Future<Output = Outcome<Self::Response>> + Send;
+
+    /// When the partition is read again.
+    fn wake(request: &Self::Request, isolation: Isolation) -> Wake;
 
     /// The idle partitions that have changed. They are no longer idle.
     fn take_changed(&self) -> Vec<Entry<Self::Request>>;
@@ -194,7 +197,11 @@ impl<R: Reader> ReadSet<R> {
         let all = self.entries.iter().zip(&self.outcomes).enumerate();
         let places = all.filter_map(|(index, (entry, outcome))| {
             let partition = entry.partition.as_ref().ok()?;
-            partition.park((parked, index), self.isolation, outcome.wait_from.as_ref()?)
+            partition.park(
+                (parked, index),
+                R::wake(&entry.request, self.isolation),
+                outcome.wait_from.as_ref()?,
+            )
         });
         places.collect()
     }
@@ -206,8 +213,13 @@ impl<R: Reader> ReadSet<R> {
 
     /// Each local replica, with the size of the records that were read from it.
     pub fn bytes_by_partition(&self) -> impl Iterator<Item = (&Arc<Partition>, u64)> {
+        self.outcomes().map(|(partition, outcome)| (partition, outcome.bytes))
+    }
+
+    /// Each local replica, with its result.
+    pub fn outcomes(&self) -> impl Iterator<Item = (&Arc<Partition>, &Outcome<R::Response>)> {
         let all = self.entries.iter().zip(&self.outcomes);
-        all.filter_map(|(entry, outcome)| Some((entry.partition.as_ref().ok()?, outcome.bytes)))
+        all.filter_map(|(entry, outcome)| Some((entry.partition.as_ref().ok()?, outcome)))
     }
 
     /// The partitions that returned records, with their size.

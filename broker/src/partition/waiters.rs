@@ -35,6 +35,20 @@ pub enum Isolation {
     LogEnd,
 }
 
+/// When a parked fetch is woken.
+#[derive(Clone, Copy, Debug)]
+pub struct Wake {
+    pub isolation: Isolation,
+    /// Also without new records, for a follower whose clients wait for the high watermark.
+    pub at_any_change: bool,
+}
+
+impl From<Isolation> for Wake {
+    fn from(isolation: Isolation) -> Wake {
+        Wake { isolation, at_any_change: false }
+    }
+}
+
 /// A fetch that waits at several partitions for a total number of bytes.
 #[derive(Debug)]
 pub struct Parked {
@@ -91,7 +105,7 @@ struct Fetch {
     /// The index of this partition in the fetch.
     place: usize,
     is_noted: bool,
-    isolation: Isolation,
+    wake: Wake,
     /// The readable end offset when the fetch started to wait.
     beyond: Offset,
 }
@@ -134,11 +148,11 @@ impl Waiters {
     pub fn park(
         &mut self,
         (parked, place): (&Arc<Parked>, usize),
-        isolation: Isolation,
+        wake: impl Into<Wake>,
         beyond: Offset,
     ) -> u64 {
         let id = self.id();
-        let fetch = Fetch { parked: Arc::clone(parked), place, is_noted: false, isolation, beyond };
+        let fetch = Fetch { parked: Arc::clone(parked), place, is_noted: false, wake: wake.into(), beyond };
         self.fetches.insert(id, fetch);
         id
     }
@@ -158,10 +172,10 @@ impl Waiters {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.fetches.retain(|_, fetch| {
             fetch.note();
-            if offsets.readable_end(fetch.isolation) <= fetch.beyond {
+            if offsets.readable_end(fetch.wake.isolation) <= fetch.beyond && !fetch.wake.at_any_change {
                 return true;
             }
-            if fetch.isolation == Isolation::ReadUncommitted {
+            if fetch.wake.isolation == Isolation::ReadUncommitted {
                 return !fetch.parked.credit(bytes);
             }
             // Bytes are not counted for read_committed consumers and followers. They wake up and read again.

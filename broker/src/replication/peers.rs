@@ -19,6 +19,8 @@ use crate::replication::local_logs::LocalLogs;
 
 /// A connection is opened only when the ones before it are busy.
 const CONNECTIONS_PER_BROKER: usize = 8;
+/// The client id with which a follower passes the requests of its clients to the leader.
+pub const RELAY_CLIENT_ID: &str = "weir-relay";
 
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
@@ -52,13 +54,29 @@ impl Peers {
         Peers { logs: logs.clone(), options, by_id: Mutex::default(), copy_growth: TimeoutGrowth::default() }
     }
 
+    pub fn for_relays(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
+        let mut peers = Peers::new(logs, security);
+        peers.options.connection.client_id = Some(Str::from_static(RELAY_CLIENT_ID));
+        peers
+    }
+
     /// Sends a request to a broker. Fails when the controller fences that broker, which is earlier than the time-out.
     pub async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
+        self.call_up_to(id, i16::MAX, request).await
+    }
+
+    /// Like `call`, in at most this version.
+    pub async fn call_up_to<R: Request>(
+        &self,
+        id: i32,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, PeerError> {
         let connection = self.connection(id, R::KEY).ok_or(PeerError::Offline(id))?;
         let (node, permits) = &*connection;
         let call = async {
             let _permit = permits.acquire().await;
-            node.call(request).await
+            node.session().await?.call_up_to(version, request).await
         };
         let (metadata, clock) = (&self.logs.metadata, self.logs.host.clock());
         let is_offline = |image: &Arc<Image>| image.cluster.broker(id).is_none_or(|broker| broker.fenced);
@@ -80,7 +98,11 @@ impl Peers {
         let endpoint = broker.listener(&self.logs.config.inter_broker_listener)?;
         let address = format!("{}:{}", endpoint.host, endpoint.port);
         let mut by_id = self.by_id.lock();
-        let own = image.cluster.broker(self.logs.config.node_id).filter(|_| key == ApiKey::WriteTxnMarkers);
+        let relays = self.options.connection.client_id.as_deref() == Some(RELAY_CLIENT_ID);
+        let own = image
+            .cluster
+            .broker(self.logs.config.node_id)
+            .filter(|_| key == ApiKey::WriteTxnMarkers && !relays);
         let proof = own.map(|own| own.incarnation_id);
         if by_id.get(&id).is_none_or(|peer| peer.address != address || peer.proof != proof) {
             let mut options = self.options.clone();

@@ -15,6 +15,7 @@ mod due;
 mod fetch;
 mod pace;
 mod pipeline;
+mod references;
 mod run;
 pub(crate) mod session;
 
@@ -31,11 +32,13 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 use wire::client::ClientSecurity;
 
+pub use self::references::HeldBatches;
 use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::disks::log_dirs::LogDirs;
 use crate::partition::Partition;
 use crate::replication::replication_quotas::ReplicationQuotas;
+use crate::settings::broken::Broken;
 
 /// The components that fetchers use.
 pub struct FetcherContext {
@@ -49,6 +52,8 @@ pub struct FetcherContext {
     pub link: Arc<ControllerLink>,
     pub log_dirs: Arc<LogDirs>,
     pub quotas: Arc<ReplicationQuotas>,
+    pub held: Arc<dyn HeldBatches>,
+    pub broken: Broken,
 }
 
 /// The leader that a replica follows.

@@ -80,6 +80,12 @@ impl Client {
         Client::with_options(self.host.clone(), self.bootstrap.clone(), options).with_dry_run(self.is_dry_run)
     }
 
+    /// A client with its own connections that uses the replicas in its zone, or else one that sees the true leaders.
+    pub fn staying_in_zone(&self, stays: bool) -> Client {
+        let options = ClusterOptions { stays_in_zone: Some(stays), ..self.cluster.options().clone() };
+        Client::with_options(self.host.clone(), self.bootstrap.clone(), options).with_dry_run(self.is_dry_run)
+    }
+
     pub fn bootstrap(&self) -> &[String] {
         &self.bootstrap
     }

@@ -142,6 +142,7 @@ impl ClusterState {
                 let request = MetadataRequest {
                     topics: None,
                     allow_auto_topic_creation: false,
+                    steering: -1, // The true leaders.
                     ..MetadataRequest::default()
                 };
                 client.call_broker(id, &request).await?.topics

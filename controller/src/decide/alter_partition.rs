@@ -8,7 +8,7 @@ use protocol::{ErrorCode, Message};
 
 use super::elections::Rules;
 use super::partition_change::Election;
-use super::{Context, Decision, Refusal};
+use super::{Context, Decision, Refusal, steering};
 
 /// The first version with each ISR member's broker epoch, which keeps a restarted broker out of the ISR (KIP-903).
 const WITH_EPOCHS_FROM: i16 = 3;
@@ -28,6 +28,7 @@ pub fn alter_partition(
     let mut response = AlterPartitionResponse::default();
     for topic_data in &request.topics {
         let topic = context.image.topics.by_id(topic_data.topic_id);
+        records.extend(topic.filter(|_| topic_data.ends_steering).and_then(|it| steering::end(context, it)));
         let mut partitions = Vec::new();
         for data in &topic_data.partitions {
             let refused = |code: ErrorCode| response::PartitionData {

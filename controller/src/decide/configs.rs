@@ -116,7 +116,8 @@ fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) 
         OF_WEIR_VERSION_2.into_iter().find(is_set).or_else(|| validation_configs::added(values, present));
     let of_balancer =
         values.keys().map(Str::as_str).filter(|name| name.starts_with(balancer::SETTINGS_PREFIX));
-    let of_3 = of_balancer.chain(OF_WEIR_VERSION_3).find(is_set);
+    let of_zones = values.keys().map(Str::as_str).filter(|name| metadata::zones::is_setting(name));
+    let of_3 = of_balancer.chain(of_zones).chain(OF_WEIR_VERSION_3).find(is_set);
     let (name, level) = match (of_2, of_3) {
         (_, Some(name)) if !features.has_weir_formats_3() => (name, 3),
         (Some(name), _) if !features.has_weir_formats_2() => (name, 2),

@@ -36,6 +36,7 @@ mod partitions;
 mod producer_ids;
 mod reassignments;
 mod scram_users;
+mod steering;
 mod tiering_configs;
 mod topics;
 mod unclean_recovery;
@@ -71,6 +72,7 @@ pub use partitions::create_partitions;
 pub use producer_ids::{allocate_producer_ids, dated_producer_id};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use scram_users::{alter_scram_credentials, scram_record};
+pub use steering::epochs_for_entries;
 pub use tiering_configs::check_local_retention;
 pub use topics::create_topics;
 pub use unclean_recovery::{Recoveries, Recovery, RecoveryOutcome, recover_partitions, returned_last_leader};
@@ -112,6 +114,8 @@ pub struct Broken {
     pub keeps_epochs_at_promotion: bool,
     /// A primary stays one although its partner has a newer promotion.
     pub ignores_promotions: bool,
+    /// The entry of a zone changes within a leader epoch.
+    pub keeps_epoch_of_entries: bool,
 }
 
 /// The input of a decision.

@@ -12,7 +12,7 @@ use metadata::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, Partition};
 use protocol::Uuid;
 use protocol::messages::PartitionChangeRecord;
 
-use super::{Context, unclean_recovery};
+use super::{Context, steering, unclean_recovery};
 
 /// The kind of leader election to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +104,9 @@ impl<'a> Change<'a> {
         self.bump_epoch_on_isr_shrink(&mut record);
         self.set_last_known_leader(&mut record);
         self.set_assignment(&mut record);
+        if steering::moves_entry(self.context, self.partition, &record) {
+            record.leader = self.partition.leader;
+        }
         if self.recovery != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery.value();
         }

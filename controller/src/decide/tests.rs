@@ -10,6 +10,7 @@ mod pair;
 mod pair_objects;
 mod partitions;
 mod random;
+mod steering;
 mod tiering_configs;
 mod topics;
 mod unclean_recovery;
@@ -67,7 +68,8 @@ impl World {
     }
 
     pub(super) fn apply(&mut self, records: &[Record]) {
-        self.image = self.image.with(records);
+        let raised = epochs_for_entries(&self.context(), records);
+        self.image = self.image.with(records).with(&raised);
     }
 
     pub(super) fn set_level(&mut self, name: &'static str, feature_level: i16) {

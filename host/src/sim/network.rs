@@ -57,6 +57,7 @@ struct State {
     /// Added to the latency from one node to another.
     distances: BTreeMap<(NodeId, NodeId), Duration>,
     losses_per_million: u64,
+    delivered_bytes: BTreeMap<(NodeId, NodeId), u64>,
 }
 
 impl State {
@@ -89,6 +90,7 @@ impl Network {
             latency: (Duration::from_micros(50), Duration::from_micros(500)),
             distances: BTreeMap::new(),
             losses_per_million: 0,
+            delivered_bytes: BTreeMap::new(),
         };
         Arc::new(Network { executor, state: Mutex::new(state) })
     }
@@ -104,6 +106,10 @@ impl Network {
 
     pub(crate) fn set_distance(&self, a: NodeId, b: NodeId, one_way: Duration) {
         self.state.lock().distances.extend([((a, b), one_way), ((b, a), one_way)]);
+    }
+
+    pub(crate) fn delivered_bytes(&self, from: NodeId, to: NodeId) -> u64 {
+        self.state.lock().delivered_bytes.get(&(from, to)).copied().unwrap_or(0)
     }
 
     fn distance_to(&self, from: NodeId, address: &str) -> Duration {
@@ -180,7 +186,7 @@ impl Network {
             let mut guard = self.state.lock();
             let state = &mut *guard;
             let Some(link) = state.links.get(&id) else { return };
-            let open = state.is_open(link.from, link.to);
+            let (open, ends) = (state.is_open(link.from, link.to), (link.from, link.to));
             let Some(pipe) = link.pipe.upgrade() else {
                 state.links.remove(&id);
                 return;
@@ -191,6 +197,7 @@ impl Network {
                 }
                 return;
             }
+            *state.delivered_bytes.entry(ends).or_default() += pipe.next_bytes();
             pipe
         };
         let print = pipe.deliver();

@@ -75,6 +75,14 @@ impl Pipe {
         assert!(self.on_flight.set(on_flight).is_ok(), "a pipe is put on the network once");
     }
 
+    /// The size of the oldest item in flight.
+    pub(crate) fn next_bytes(&self) -> u64 {
+        match self.state.lock().flight.front() {
+            Some(Item::Bytes(bytes)) => bytes.len() as u64,
+            _ => 0,
+        }
+    }
+
     /// Delivers the oldest item in flight, if any, and returns its fingerprint.
     pub(crate) fn deliver(&self) -> Option<u64> {
         let mut state = self.state.lock();

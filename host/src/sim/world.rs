@@ -145,6 +145,11 @@ impl World {
         self.network.set_latency(min, max);
     }
 
+    /// The bytes that one node has sent to another, without the headers of packets.
+    pub fn delivered_bytes(&self, from: &Node, to: &Node) -> u64 {
+        self.network.delivered_bytes(from.id, to.id)
+    }
+
     /// Adds to the latency between two nodes, as if they were in different regions.
     pub fn set_distance(&self, a: &Node, b: &Node, round_trip: Duration) {
         self.network.set_distance(a.id, b.id, round_trip / 2);

@@ -33,6 +33,7 @@ use host::Task;
 use protocol::Uuid;
 
 use super::client::Client;
+use super::connections::Endpoints;
 use super::invariants::{self, Witness};
 use super::members::Members;
 use super::{Broken, Cluster, Layout, committer, producer, security, topics, voters};
@@ -96,6 +97,11 @@ pub fn run_distant(seed: u64, broken: Broken) -> Outcome {
     chaos.go(&["three", "four", "five", "six", "seven", "eight"])
 }
 
+/// Runs a seed with writers in several zones, whose replication changes between the network and the bucket.
+pub fn run_in_zones(seed: u64, broken: Broken) -> Outcome {
+    start(seed | super::zones::CHANGING, broken).go(&["three", "four"])
+}
+
 fn start(seed: u64, broken: Broken) -> Chaos {
     let changes_voters = seed % 2 == 1;
     let layout = Layout {
@@ -111,7 +117,8 @@ fn start(seed: u64, broken: Broken) -> Chaos {
     };
     let cluster = Cluster::start(seed, layout, broken);
     let security = layout.is_secured.then(security::client);
-    let client = Client::secured(cluster.world.host(), cluster.addresses(), security.clone());
+    let client = Endpoints::of(&cluster).connect().client;
+    cluster.disturb_replication(&client);
     let first = client.clone();
     let created = cluster.world.block_on(LIMIT, async move {
         let within = 60 * SECOND;
@@ -138,10 +145,8 @@ impl Chaos {
         let topic_id = self.client.promises().topics[TOPIC];
         let mut writers = self.start_clients(topic_id);
         for name in more_writers {
-            let (host, security) =
-                (self.cluster.world.host(), self.cluster.layout.is_secured.then(security::client));
-            let client =
-                self.client.through(Client::secured(host.clone(), self.cluster.addresses(), security));
+            let host = self.cluster.world.host();
+            let client = self.client.through(Endpoints::of(&self.cluster).connect().client);
             writers.push(host.spawn("writer", producer::idempotent(client, TOPIC, PARTITIONS, name)));
         }
         self.let_pass(SECOND);
@@ -213,6 +218,7 @@ impl Chaos {
         let is_acknowledged = |event: &&Event| matches!(event, Event::Acknowledged { .. });
         let mut happened: BTreeMap<&'static str, usize> = faults::names().map(|name| (name, 0)).collect();
         happened.extend(&self.struck);
+        happened.extend(self.cluster.replication_events());
         happened.extend([
             (ACKNOWLEDGED, promises.history.iter().filter(is_acknowledged).count()),
             (COMMITTED, self.members.as_ref().map_or(0, Members::commits)),

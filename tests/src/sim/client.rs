@@ -42,8 +42,8 @@ pub struct Promises {
     pub commits: Commits,
     /// The highest high watermark that a reader has received, by partition and leader epoch.
     high_watermarks: BTreeMap<(i32, i32), i64>,
-    /// The leaders in metadata responses, by topic, partition and leader epoch.
-    pub leaders: BTreeMap<(Uuid, i32, i32), i32>,
+    /// The leaders in metadata responses, by the client's zone, topic, partition and leader epoch.
+    pub leaders: BTreeMap<(Option<i32>, Uuid, i32, i32), i32>,
     /// The sets of voters that were seen.
     pub voters: BTreeSet<Vec<voters::Id>>,
     /// A sentence for each promise that was seen broken.
@@ -55,6 +55,7 @@ pub struct Promises {
 pub struct Client {
     host: Host,
     pool: Pool,
+    zone: Option<i32>,
     brokers: Vec<(i32, String)>,
     promises: Arc<Mutex<Promises>>,
     stopped: Arc<AtomicBool>,
@@ -67,24 +68,37 @@ impl Client {
 
     /// One that logs in, where that is wanted.
     pub fn secured(host: Host, brokers: Vec<(i32, String)>, security: Option<ClientSecurity>) -> Client {
+        Client::in_zone(host, brokers, security, None)
+    }
+
+    /// A client whose id names the rack `r{zone}`.
+    pub fn in_zone(
+        host: Host,
+        brokers: Vec<(i32, String)>,
+        security: Option<ClientSecurity>,
+        zone: Option<i32>,
+    ) -> Client {
         let second = Duration::from_secs(1);
-        let options = NodeOptions {
+        let mut options = NodeOptions {
             request_timeout: 2 * second,
             connect_timeout: second,
             security,
             ..NodeOptions::default()
         };
-        Client::with_options(host, brokers, options)
+        if let Some(zone) = zone {
+            options.connection.client_id = Some(Str::from(format!("weir_zone=r{zone}")));
+        }
+        Client { zone, ..Client::with_options(host, brokers, options) }
     }
 
     pub fn with_options(host: Host, brokers: Vec<(i32, String)>, options: NodeOptions) -> Client {
         let (promises, stopped) = Default::default();
-        Client { pool: Pool::new(&host, options), host, brokers, promises, stopped }
+        Client { pool: Pool::new(&host, options), zone: None, host, brokers, promises, stopped }
     }
 
     /// This client on the connections of another one.
     pub(super) fn through(&self, other: Client) -> Client {
-        Client { pool: other.pool, ..self.clone() }
+        Client { pool: other.pool, zone: other.zone, ..self.clone() }
     }
 
     /// Lets writers and readers end.
@@ -190,7 +204,7 @@ impl Client {
         let topic = response.topics.first()?.clone();
         let mut promises = self.promises();
         for p in topic.partitions.iter().filter(|p| p.leader_id >= 0 && p.leader_epoch >= 0) {
-            let key = (topic.topic_id, p.partition_index, p.leader_epoch);
+            let key = (self.zone, topic.topic_id, p.partition_index, p.leader_epoch);
             let known = *promises.leaders.entry(key).or_insert(p.leader_id);
             if known != p.leader_id {
                 let message =
@@ -280,8 +294,10 @@ impl Client {
         let of = topic.topic_id;
         let result = topic.partitions.iter().find(|p| p.partition_index == partition)?;
         let promises = self.promises();
-        let ((_, _, newest), leader) =
-            promises.leaders.range((of, partition, 0)..=(of, partition, i32::MAX)).next_back()?;
+        let ((.., newest), leader) = promises
+            .leaders
+            .range((self.zone, of, partition, 0)..=(self.zone, of, partition, i32::MAX))
+            .next_back()?;
         (*newest == result.leader_epoch).then_some((self.node(*leader)?, of))
     }
 

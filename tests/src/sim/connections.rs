@@ -12,6 +12,7 @@ use tokio::sync::broadcast;
 use wire::client::{ClientSecurity, Node};
 
 use crate::sim::client::Client;
+use crate::sim::zones::{self, Replication};
 use crate::sim::{Cluster, security};
 
 /// The usual time limit of a request with its retries.
@@ -44,20 +45,31 @@ pub struct Endpoints {
     pub steps: broadcast::Sender<Step>,
     /// Some requests of producers fail with a network error, and reach the broker later.
     pub delays_requests: bool,
+    /// Each client is in a random zone.
+    pub has_zones: bool,
 }
 
 impl Endpoints {
     pub fn new(host: Host, brokers: Vec<(i32, String)>) -> Endpoints {
-        Endpoints { host, brokers, security: None, steps: broadcast::Sender::new(64), delays_requests: false }
+        Endpoints {
+            host,
+            brokers,
+            security: None,
+            steps: broadcast::Sender::new(64),
+            delays_requests: false,
+            has_zones: false,
+        }
     }
 
     pub fn of(cluster: &Cluster) -> Endpoints {
         let security = cluster.layout.is_secured.then(security::client);
-        Endpoints { security, ..Endpoints::new(cluster.world.host(), cluster.addresses()) }
+        let has_zones = cluster.replication != Replication::OfLayout;
+        Endpoints { security, has_zones, ..Endpoints::new(cluster.world.host(), cluster.addresses()) }
     }
 
     pub fn connect(&self) -> Connections {
-        let client = Client::secured(self.host.clone(), self.brokers.clone(), self.security.clone());
+        let zone = self.has_zones.then(|| self.host.entropy().below(zones::COUNT as u64) as i32);
+        let client = Client::in_zone(self.host.clone(), self.brokers.clone(), self.security.clone(), zone);
         Connections {
             endpoints: self.clone(),
             client,

@@ -12,6 +12,7 @@ use std::time::Duration;
 use broker::Broker;
 use broker::cluster::topic_view;
 use broker::errors::Coded;
+use broker::handlers::relay;
 use broker::partition::{Partition, Role};
 use broker::replication::deleted_files;
 use futures_util::{StreamExt, stream};
@@ -36,11 +37,20 @@ pub async fn handle(
     cx: Context,
     request: DeleteRecordsRequest,
 ) -> Reply<DeleteRecordsResponse> {
+    relay::handle(broker, cx, request, handle_here).await
+}
+
+async fn handle_here(
+    broker: Arc<Broker>,
+    cx: Context,
+    request: DeleteRecordsRequest,
+) -> Reply<DeleteRecordsResponse> {
     let image = broker.metadata.current();
     let mut response = DeleteRecordsResponse::default();
     let mut waiting = Vec::new();
     for (at, (name, requested)) in by_partition(&request).into_iter().enumerate() {
-        let checked = check(&cx, &image, name, request.force).and_then(|()| broker.check_writes(&cx));
+        let checked =
+            check(&broker, &cx, &image, name, request.force).and_then(|()| broker.check_writes(&cx));
         let mut partitions = Vec::with_capacity(requested.len());
         let (broker, image) = (&broker, &image);
         let deletions = stream::iter(requested).map(|(index, offset)| async move {
@@ -129,8 +139,8 @@ async fn followed(
     }
 }
 
-fn check(cx: &Context, image: &Image, topic: &str, force: bool) -> Result<(), ErrorCode> {
-    if !cx.allowed(Operation::Delete, Resource::topic(topic)) {
+fn check(broker: &Broker, cx: &Context, image: &Image, topic: &str, force: bool) -> Result<(), ErrorCode> {
+    if !relay::is_relayed(broker, cx) && !cx.allowed(Operation::Delete, Resource::topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     match image.topics.by_name(topic) {

@@ -66,6 +66,7 @@ fn readers_wait_for_records_that_are_copied_again() {
                 at_least_one: true,
                 whole_batches: false,
                 checks_crcs: false,
+                takes_references: false,
             };
             partition.read(request).await.expect_err("it is beyond the end")
         };

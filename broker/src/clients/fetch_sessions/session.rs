@@ -16,7 +16,7 @@ use protocol::{ErrorCode, Str, Uuid};
 use tokio::sync::oneshot;
 
 use super::ReadTerms;
-use crate::partition::waiters::{Isolation, Parked};
+use crate::partition::waiters::{Isolation, Parked, Wake};
 use crate::partition::{Offsets, ParkGuard, Partition};
 
 /// The fetch parameters of one partition.
@@ -30,6 +30,8 @@ pub struct PartitionRequest {
     /// A follower's log start offset; -1 for consumers.
     pub log_start_offset: i64,
     pub partition_bytes_max: i32,
+    /// A higher high watermark ends the wait of a follower (KIP-1166). `i64::MAX` if only records do.
+    pub high_watermark: i64,
     /// The last records that the session has sent, if they may still be in flight.
     pub sent: Option<SentRecords>,
 }
@@ -43,6 +45,10 @@ pub enum SentRecords {
 }
 
 impl PartitionRequest {
+    pub fn wake(&self, isolation: Isolation) -> Wake {
+        Wake { isolation, at_any_change: self.high_watermark != i64::MAX }
+    }
+
     /// The first offset that the client neither has nor is about to get. None until the client reports it.
     pub fn unsent_offset(&self) -> Option<i64> {
         match self.sent {
@@ -122,6 +128,16 @@ struct CachedPartition {
     parked: Option<ParkGuard>,
 }
 
+impl CachedPartition {
+    fn record_offsets(&mut self, response: &PartitionData) {
+        self.high_watermark = known_high_watermark(response);
+        self.log_start_offset = response.log_start_offset;
+        if self.requested.high_watermark != i64::MAX {
+            self.requested.high_watermark = self.high_watermark;
+        }
+    }
+}
+
 /// Memory per partition, excluding its name: entry, key, positions and waiter, plus 50% for unused capacity in the maps.
 const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<Key>() + 64) * 3 / 2;
 
@@ -190,7 +206,9 @@ impl Session {
                 // A follower that has truncated its log has nothing in flight.
                 let sent =
                     cached.requested.sent.filter(|_| requested.fetch_offset >= cached.requested.fetch_offset);
-                cached.requested = PartitionRequest { topic, sent, ..requested };
+                // A response with a higher value may be in flight.
+                let high_watermark = requested.high_watermark.max(cached.high_watermark);
+                cached.requested = PartitionRequest { topic, sent, high_watermark, ..requested };
                 cached.parked = None;
                 self.active.insert(*place.get());
             }
@@ -242,7 +260,7 @@ impl Session {
     ) {
         let Some(place) = self.places.get(&Key::new(&requested.topic, requested.partition)) else { return };
         let cached = self.order.get_mut(place).expect("every place is in the order");
-        cached.parked = partition.park((&self.idle, *place as usize), isolation, seen);
+        cached.parked = partition.park((&self.idle, *place as usize), requested.wake(isolation), seen);
         if cached.parked.is_some() {
             self.active.remove(place);
         }
@@ -271,8 +289,7 @@ impl Session {
     pub(super) fn record_sent(&mut self, requested: &PartitionRequest, response: &PartitionData) {
         let place = self.places.get(&Key::new(&requested.topic, requested.partition));
         if let Some(cached) = place.and_then(|place| self.order.get_mut(place)) {
-            cached.high_watermark = known_high_watermark(response);
-            cached.log_start_offset = response.log_start_offset;
+            cached.record_offsets(response);
         }
     }
 
@@ -288,11 +305,11 @@ impl Session {
         let cached = self.order.get_mut(place).expect("every place is in the order");
         let is_error = response.error_code != ErrorCode::None.code();
         let diverges = response.diverging_epoch.end_offset >= 0;
-        let has_records = response.records.as_ref().is_some_and(|records| !records.is_empty());
+        let has_records = response.records.as_ref().is_some_and(|records| !records.is_empty())
+            || !response.references.is_empty();
         let has_changed = cached.high_watermark != response.high_watermark
             || cached.log_start_offset != response.log_start_offset;
-        cached.high_watermark = known_high_watermark(response);
-        cached.log_start_offset = response.log_start_offset;
+        cached.record_offsets(response);
         cached.requested.sent = requested.sent;
         if has_records {
             let cached = self.order.remove(place).expect("it was there");

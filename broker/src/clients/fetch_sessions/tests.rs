@@ -24,6 +24,7 @@ fn requested(topic: TopicRef, partition: i32) -> PartitionRequest {
         last_fetched_epoch: -1,
         log_start_offset: -1,
         sent: None,
+        high_watermark: i64::MAX,
         partition_bytes_max: 1,
     }
 }

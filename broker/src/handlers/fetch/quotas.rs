@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use protocol::Records;
 use security::{ClientQuotas, Rate};
 
 use super::Fetch;
 use crate::clients::fetch_sessions::PartitionRequest;
+use crate::clients::zones;
 use crate::handlers::consumer_quotas;
 use crate::partition::Partition;
 use crate::partition::read_set::{Entry, ReadSet};
@@ -13,7 +15,7 @@ use crate::partition::read_set::{Entry, ReadSet};
 impl Fetch {
     /// The size limit that the quotas of a consumer set for its response.
     pub(super) fn quota_bytes(&self, entries: &[Entry<PartitionRequest>]) -> Option<u64> {
-        if self.follower.is_some() {
+        if self.follower.is_some() || self.is_relayed {
             return None;
         }
         let topics = entries.iter().filter_map(|entry| Some(&entry.partition.as_ref().ok()?.topic));
@@ -45,15 +47,23 @@ impl Fetch {
 
     /// Records the bytes of the response in the metrics and the quotas. Returns the throttle time.
     pub(super) fn charge(&self, set: &ReadSet<Fetch>) -> Duration {
-        for (partition, bytes) in set.bytes_by_partition() {
-            if self.follower.is_none() {
+        for (partition, outcome) in set.outcomes() {
+            let bytes = outcome.bytes;
+            let (config, metrics) = (&self.broker.config, &partition.metrics);
+            let Some((follower, _)) = self.follower else {
                 partition.count_consumed(bytes);
+                zones::count_consumed(config, &self.image, &self.cx, None, metrics, bytes);
                 continue;
-            }
+            };
+            let sent = outcome.response.0.records.as_ref().map_or(0, Records::len);
+            zones::count_replicated(config, &self.image, &self.cx, follower, metrics, sent);
             partition.metrics.replication_bytes_out.inc_by(bytes);
             if self.is_throttled(partition) {
                 self.broker.replication_quotas.leader.record(bytes);
             }
+        }
+        if self.is_relayed {
+            return Duration::ZERO;
         }
         let bytes = if self.follower.is_none() { set.bytes() } else { 0 };
         let partitions = set.bytes_by_partition().filter(|_| self.follower.is_none());

@@ -11,6 +11,7 @@ use protocol::{ErrorCode, Records, Str};
 
 use super::{Fetch, PartitionResult};
 use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use crate::clients::steering;
 use crate::handlers::standby::hides_epochs;
 use crate::partition::read_set::ReadSet;
 use crate::partition::waiters::Isolation;
@@ -127,9 +128,17 @@ impl Fetch {
         let name =
             requested.topic.name().filter(|_| reports_leader && self.cx.version >= CURRENT_LEADER_FROM);
         let topic = name.and_then(|name| self.image.topics.by_name(name));
-        if let Some(partition) = topic.and_then(|topic| topic.partition(requested.partition)) {
+        if let Some(topic) = topic
+            && let Some(partition) = topic.partition(requested.partition)
+        {
             response.current_leader = LeaderIdAndEpoch {
-                leader_id: partition.leader,
+                leader_id: steering::leader_for(
+                    &self.broker.config,
+                    &self.image,
+                    &self.cx,
+                    &topic.name,
+                    partition,
+                ),
                 leader_epoch: partition.leader_epoch,
                 ..Default::default()
             };
@@ -187,6 +196,7 @@ pub(super) fn partition_response(index: i32, fetched: Fetched, isolation: Isolat
         diverging_epoch: diverging.unwrap_or_default(),
         append_marks: append_marks::write(&fetched.append_marks),
         records: Some(fetched.records),
+        references: fetched.references,
         ..Default::default()
     }
 }

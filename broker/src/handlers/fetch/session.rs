@@ -38,6 +38,7 @@ pub(super) fn session_request(
             last_fetched_epoch: partition.last_fetched_epoch,
             log_start_offset: partition.log_start_offset,
             partition_bytes_max: partition.partition_max_bytes,
+            high_watermark: if follower.is_some() { partition.high_watermark } else { i64::MAX },
             sent: None,
         }));
     }

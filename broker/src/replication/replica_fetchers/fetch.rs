@@ -39,6 +39,7 @@ impl FetchItem {
             offset: position.offset.0,
             last_epoch: position.last_epoch,
             log_start: position.log_start.0,
+            awaits_commits: position.high_watermark.is_some(),
         };
         (self.id(), wanted)
     }
@@ -127,6 +128,7 @@ fn request(
             fetch_offset: wanted.offset,
             last_fetched_epoch: wanted.last_epoch,
             log_start_offset: wanted.log_start,
+            high_watermark: items[place].position.high_watermark.map_or(i64::MAX, |offset| offset.0),
             partition_max_bytes,
             ..Default::default()
         };

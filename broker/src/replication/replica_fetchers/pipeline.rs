@@ -34,6 +34,8 @@ const FIRST_FETCH_GRACE: Duration = Duration::from_millis(500);
 pub(super) struct Pipeline {
     pub(super) node: Node,
     pub(super) pace: Pace,
+    /// The last response has referred to a batch that this broker lacks.
+    pub(super) wants_bytes: bool,
     limits: FetchLimits,
     session: FetchSession,
     in_flight: VecDeque<SentFetch>,
@@ -60,6 +62,7 @@ impl Pipeline {
         Pipeline {
             node,
             pace,
+            wants_bytes: false,
             limits,
             session,
             in_flight,
@@ -116,6 +119,7 @@ impl Pipeline {
         if limits.in_flight_max > 1 {
             request.fetches_in_flight = self.in_flight.len() as i32;
         }
+        request.wants_bytes = std::mem::take(&mut self.wants_bytes);
         due.requested();
         let line = self.node.session().await?;
         let response = Box::pin(line.begin(limits.wait + limits.call_timeout, &request).await?);
@@ -186,7 +190,7 @@ impl Pipeline {
         }
         if self.is_empty() {
             self.session.record_response(sent.session_epoch, &response, is_full);
-        } else if bytes > 0 {
+        } else if bytes > 0 || partitions().any(|data| !data.references.is_empty()) {
             // The next fetch acknowledges these records, and those of all responses that have arrived by then.
             self.next_at = Some(Instant::default());
         }

@@ -21,7 +21,7 @@ use wire::client::{Node, NodeOptions, Target};
 use super::due::DueList;
 use super::fetch::{self, FetchItem, FetchLimits, NoResponse};
 use super::pipeline::Pipeline;
-use super::{Fetcher, FetcherContext, FollowedPartition};
+use super::{Fetcher, FetcherContext, FollowedPartition, references};
 use crate::partition::{FollowError, Replicated};
 use crate::replication::append_marks;
 use crate::replication::stalls::full_disks;
@@ -97,14 +97,20 @@ async fn exchange(
             () = until_overdue(clock, (fetcher, version), &mut changed_at, grace_period) => return Ok(false),
         };
         let Some(response) = response? else { break };
-        let (responses, began) = (fetch::match_responses(&due.items, response), clock.now());
+        let (mut responses, began) = (fetch::match_responses(&due.items, response), clock.now());
+        responses.retain_mut(|(index, data)| {
+            let is_complete = data.references.is_empty()
+                || references::resolve(context, data, due.items[*index].followed.leader_epoch);
+            pipeline.wants_bytes |= !is_complete;
+            is_complete
+        });
         let has_records =
             responses.iter().any(|(_, data)| data.records.as_ref().is_some_and(|it| !it.is_empty()));
         due.received(responses.iter().map(|(index, _)| *index));
         let work = responses.into_iter();
         let work =
             work.map(|(index, data)| take_over(context, fetcher, &pipeline.node, &due.items[index], data));
-        if join_all(work).await.contains(&false) {
+        if join_all(work).await.contains(&false) || pipeline.wants_bytes {
             return Ok(false);
         }
         if has_records {

@@ -24,6 +24,8 @@ pub(crate) struct FetchState {
     pub offset: i64,
     pub last_epoch: i32,
     pub log_start: i64,
+    /// The leader's session tracks the value, so a new one alone is not sent.
+    pub awaits_commits: bool,
 }
 
 /// The session between one fetcher and one leader.
@@ -130,7 +132,7 @@ mod tests {
     }
 
     fn at(offset: i64) -> FetchState {
-        FetchState { leader_epoch: 1, offset, last_epoch: 1, log_start: 0 }
+        FetchState { leader_epoch: 1, offset, last_epoch: 1, log_start: 0, awaits_commits: false }
     }
 
     fn fetch_response(session_id: i32, error: ErrorCode) -> FetchResponse {
@@ -194,6 +196,7 @@ mod tests {
                     last_fetched_epoch: wanted.last_epoch,
                     log_start_offset: wanted.log_start,
                     sent: None,
+                    high_watermark: i64::MAX,
                     partition_bytes_max: 1,
                 }
             };

@@ -194,6 +194,7 @@ impl Queue {
             at_least_one: true,
             whole_batches: false,
             checks_crcs: false,
+            takes_references: false,
         };
         let partition = Arc::clone(&self.partition);
         let read = self.read_in_time(async move { partition.read(read).await }).await;

@@ -51,6 +51,7 @@ pub(super) fn alter(world: &mut World, topic: &str, (leader, data): (i32, Partit
         topics: vec![TopicData {
             topic_id: world.image.topics.id(topic).unwrap_or(Uuid(9)),
             partitions: vec![data],
+            ..Default::default()
         }],
     };
     let decision = alter_partition(&world.context(), &request, 3).unwrap();

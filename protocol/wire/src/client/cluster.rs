@@ -85,6 +85,9 @@ pub struct ClusterOptions {
     pub retry_unconnected: bool,
     /// Whether requests that any broker can handle go to the bootstrap servers first.
     pub prefers_bootstrap: bool,
+    /// Whether Weir's brokers may name a replica in the client's zone as the leader. With None, they do that only if the
+    /// client id names a zone.
+    pub stays_in_zone: Option<bool>,
 }
 
 impl Default for ClusterOptions {
@@ -97,6 +100,7 @@ impl Default for ClusterOptions {
             allow_auto_topic_creation: false,
             retry_unconnected: true,
             prefers_bootstrap: false,
+            stays_in_zone: None,
         }
     }
 }
@@ -280,6 +284,7 @@ impl Cluster {
         let request = MetadataRequest {
             topics: topics.map(|names| names.iter().map(wanted).collect()),
             allow_auto_topic_creation: self.inner.options.allow_auto_topic_creation,
+            steering: self.inner.options.stays_in_zone.map_or(0, |stays| if stays { 1 } else { -1 }),
             ..MetadataRequest::default()
         };
         let response = self.call_any(&request, true).await?;

@@ -39,6 +39,7 @@ pub(super) fn layout(seed: u64, settings: &'static [(&'static str, &'static str)
 impl Chaos {
     pub(super) fn with_aimed_faults(cluster: Cluster) -> Chaos {
         let client = Endpoints::of(&cluster).connect().client;
+        cluster.disturb_replication(&client);
         let (witness, stopped) = Default::default();
         let struck = AIMED_FAULTS.map(|(name, _)| (name, 0)).into();
         Chaos { cluster, client, members: None, witness, stopped, struck }
@@ -129,6 +130,7 @@ impl Chaos {
     pub(super) fn outcome(&self, Findings { mut broken, mut happened }: Findings) -> Outcome {
         broken.extend(self.witness.broken.iter().cloned());
         happened.extend(&self.struck);
+        happened.extend(self.cluster.replication_events());
         Outcome { trace: self.cluster.world.trace_hash(), broken, happened }
     }
 }

@@ -14,17 +14,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::zones::VIA;
 use protocol::ApiKey;
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
 
 use super::{Chaos, GROUP_TOPIC, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
 use crate::group_sim::member::Protocol;
 use crate::group_sim::{PARTITIONS, TOPIC};
 use crate::history::transactions::{check, summary};
+use crate::sim::client::Client;
 use crate::sim::connections::{Endpoints, Step};
 use crate::sim::findings::Findings;
+use crate::sim::tiered::requests::configure;
 use crate::sim::transactions::consumer::final_state;
 use crate::sim::transactions::workload::{GROUPS, Workload};
-use crate::sim::{Broken, Cluster, Layout, invariants};
+use crate::sim::{Broken, Cluster, Layout, invariants, zones};
 
 pub const STATE_TOPIC: &str = "__transaction_state";
 const STATE_PARTITIONS: i32 = 2;
@@ -63,6 +68,42 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
     chaos.transact(&workload)
 }
 
+/// Runs a seed without faults, in which the replication changes twenty times, and `weir.version` goes down and up.
+pub fn run_switches(seed: u64, broken: Broken) -> Outcome {
+    const UPGRADE: i8 = 1;
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let cluster = Cluster::start(seed | zones::BUCKET, aimed::layout(seed, SETTINGS), broken);
+    let mut chaos = Chaos::with_aimed_faults(cluster);
+    let topic_id = chaos.create_topic(TOPIC, PARTITIONS);
+    let workload = Workload::start(Endpoints::of(&chaos.cluster), topic_id, Protocol::Classic, false);
+    for (number, via) in ["network", "bucket", "auto", "bucket"].into_iter().cycle().take(20).enumerate() {
+        chaos.let_pass(chaos.millis(1000));
+        let client = chaos.client.clone();
+        let switch = async move {
+            assert_eq!(configure(&client.any(), zones::CLUSTER_DEFAULT, &[(VIA, via)]).await, Ok(()));
+            if number == 11 {
+                set_weir_version(&client, 2, UNSAFE_DOWNGRADE).await;
+                set_weir_version(&client, 3, UPGRADE).await;
+            }
+        };
+        chaos.cluster.world.block_on(LIMIT, switch).expect("a healthy cluster changes configs");
+    }
+    chaos.finish_transactions(&workload)
+}
+
+async fn set_weir_version(client: &Client, max_version_level: i16, upgrade_type: i8) {
+    client.pause(SECOND).await;
+    let update = FeatureUpdateKey {
+        feature: "weir.version".into(),
+        max_version_level,
+        upgrade_type,
+        ..Default::default()
+    };
+    let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+    let response = client.any().call(&request).await.expect("a healthy cluster responds");
+    assert_eq!(response.error_code, 0, "{response:?}");
+}
+
 impl Chaos {
     fn transact(&mut self, workload: &Arc<Workload>) -> Outcome {
         self.let_pass(2 * SECOND);
@@ -73,6 +114,10 @@ impl Chaos {
             }
             self.finish_round();
         }
+        self.finish_transactions(workload)
+    }
+
+    fn finish_transactions(&mut self, workload: &Arc<Workload>) -> Outcome {
         let mut broken = self.recover();
         workload.expect_progress();
         let waiting = |_: &Chaos| {
