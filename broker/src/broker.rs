@@ -23,8 +23,10 @@ use crate::group_lag::GroupLag;
 use crate::metrics::Metrics;
 use crate::metrics::telemetry::Telemetry;
 use crate::mirrors::Mirrors;
+use crate::parcels::Parcels;
 use crate::replication::isr_changes::IsrChanges;
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 use crate::replication::replicas::Replicas;
 use crate::replication::replication_quotas::ReplicationQuotas;
 use crate::settings::config::BrokerConfig;
@@ -46,6 +48,9 @@ pub struct Broker {
     pub replicas: Arc<Replicas>,
     pub logs: LocalLogs,
     pub isr_changes: Arc<IsrChanges>,
+    pub parcels: Arc<Parcels>,
+    /// Passes the requests of steered clients to the leaders.
+    pub relays: Peers,
     pub groups: Arc<GroupCoordinator>,
     pub transactions: Arc<TransactionCoordinator>,
     pub share_state: Arc<StateClient>,

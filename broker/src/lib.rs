@@ -17,6 +17,7 @@ pub mod group_lag;
 pub mod handlers;
 pub mod metrics;
 pub mod mirrors;
+pub mod parcels;
 pub mod partition;
 pub mod replication;
 pub mod settings;

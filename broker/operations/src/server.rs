@@ -87,6 +87,7 @@ impl BrokerServer {
         if !self.lifecycle.begin_stop() {
             return;
         }
+        self.parcels.drain().await;
         let is_wanted = self.config.server.bool("controlled.shutdown.enable");
         if is_wanted && !controller_link::leave(&self.link, &self.metadata, &self.log_dirs).await {
             tracing::warn!(target: LOG_TARGET, "controlled shutdown timed out; stopping without it");
@@ -94,6 +95,7 @@ impl BrokerServer {
         for server in self.lifecycle.servers() {
             server.stop(bounds::STOP_DRAIN_WAIT_MAX).await;
         }
+        self.parcels.stop().await;
         for task in self.tasks.lock().drain(..) {
             task.abort();
         }

@@ -1,4 +1,4 @@
-//! Envelope (key 58): the private requests of the web console. ApiVersions does not list this key.
+//! Envelope (key 58): the private requests of the web console and of `parcels`. ApiVersions does not list this key.
 //!
 //! **Invariant:** only a node can name a user: the request must arrive on the inter-broker listener, from a principal
 //! with the ClusterAction permission. Every other connection is closed, as Kafka's brokers do for this key.
@@ -17,6 +17,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: EnvelopeRequest) 
         && cx.allowed(Operation::ClusterAction, Resource::CLUSTER);
     if !is_from_node {
         return Reply::Close("only nodes may send this request, on the inter-broker listener");
+    }
+    if request.entry_id >= 0 {
+        return super::produce::serve_entry(&broker, &cx, request);
     }
     let sender = EnvelopeSender::of(&request).ok().filter(|sender| sender.principal.is_of_client());
     let Some(EnvelopeSender { principal, address: Some(address), .. }) = sender else {

@@ -2,8 +2,10 @@
 //!
 //! The ordered part of the request ends with the last append. Flushes and the wait for commits (acks=all) follow it, so
 //! the requests of one connection can share a flush. A batch is validated outside the disk job. It is not copied: the
-//! log writes a slice of the frame.
+//! log writes a slice of the frame. For replication through the bucket, `entry` queues the batch and `carried` appends it.
 
+mod carried;
+mod entry;
 mod flushes;
 mod paired;
 mod validation;
@@ -28,9 +30,12 @@ use protocol::{ErrorCode, Str, Uuid};
 use security::Rate;
 use wire::{BoxFuture, Context, Operation, Reply, Resource};
 
+pub use self::carried::appender;
+pub(super) use self::carried::serve_entry;
 use self::flushes::{FLUSH_ENDED, start_flushes, wait_for_flushes};
 use self::verification::{Refusal, Target};
 use crate::broker::Broker;
+use crate::clients::{steering, zones};
 use crate::errors::Coded;
 use crate::metrics::Held;
 use crate::partition::waiters::Commit;
@@ -50,15 +55,31 @@ type ResponseIndex = (usize, usize);
 struct Waiting {
     flushes: Vec<(ResponseIndex, RequiredFlush)>,
     commits: Vec<PendingCommit>,
+    has_queued: bool,
+}
+
+impl Waiting {
+    fn add_commit(
+        &mut self,
+        at: ResponseIndex,
+        commit: CommitWait,
+        of: &Arc<Partition>,
+        settings: Arc<TopicSettings>,
+    ) {
+        if !matches!(commit, CommitWait::Ready(Commit::Reached)) || of.lacks_replicas(&settings) {
+            self.commits.push(PendingCommit::new(at, commit, of, settings));
+        }
+    }
 }
 
 /// An append that is not committed yet, and its position in the response.
 struct PendingCommit {
     topic: usize,
     partition: usize,
-    /// For a batch that is forwarded to a mirror's source: the source's response, and the local commit to wait for.
+    /// For a batch that is queued, or forwarded to a mirror's source: its response, and the local commit to wait for.
     source: Option<BoxFuture<'static, (PartitionProduceResponse, CommitWait)>>,
     commit: CommitWait,
+    requires_min_isr: bool,
     of: Arc<Partition>,
     settings: Arc<TopicSettings>,
 }
@@ -70,7 +91,15 @@ impl PendingCommit {
         of: &Arc<Partition>,
         settings: Arc<TopicSettings>,
     ) -> PendingCommit {
-        PendingCommit { topic: at.0, partition: at.1, source: None, commit, of: Arc::clone(of), settings }
+        PendingCommit {
+            topic: at.0,
+            partition: at.1,
+            source: None,
+            commit,
+            requires_min_isr: true,
+            of: Arc::clone(of),
+            settings,
+        }
     }
 }
 
@@ -78,9 +107,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
-    let is_stopped = broker.check_writes(&cx).is_err();
-    let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
+    let timeout_ms = request.timeout_ms;
+    let produce = Produce::new(&broker, &cx, &image, &request);
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -122,7 +150,11 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
         Box::pin(produce.finish_in_pair(&request, &mut response)).await;
     }
     response.throttle_time_ms = charge(&broker, &cx, &image, &request).as_millis() as i32;
-    let Waiting { flushes, commits } = waiting;
+    let Waiting { flushes, commits, has_queued } = waiting;
+    if has_queued {
+        // A name would keep the whole frame in memory.
+        response.responses.iter_mut().for_each(|topic| topic.name = topic.name.detached());
+    }
     let flushing = (!flushes.is_empty()).then(|| start_flushes(&broker, flushes));
     if acks == 0 {
         let has_flushed = wait_for_flushes(&mut response, flushing).await;
@@ -234,6 +266,11 @@ fn is_transactional(records: &[u8]) -> bool {
     BatchHeader::read(records).is_ok_and(|header| header.is_transactional())
 }
 
+/// Whether a batch for a copy may go to the source of its mirror.
+fn may_forward(settings: &TopicSettings, data: &PartitionProduceData, records: &[u8]) -> bool {
+    settings.copy_end != CopyEnd::Returned && data.expected_offset == -1 && !is_transactional(records)
+}
+
 fn topic_response(
     topic: &TopicProduceData,
     partition_responses: Vec<PartitionProduceResponse>,
@@ -281,11 +318,19 @@ struct Produce<'a> {
     is_stopped: bool,
     acks: i16,
     timeout_ms: i32,
+    transactional_id: Option<&'a Str>,
     /// When schema validation began.
     received: OnceLock<Instant>,
 }
 
-impl Produce<'_> {
+impl<'a> Produce<'a> {
+    fn new(broker: &'a Arc<Broker>, cx: &'a Context, image: &'a Image, request: &'a ProduceRequest) -> Self {
+        let (acks, timeout_ms, received) = (request.acks, request.timeout_ms, OnceLock::new());
+        let is_stopped = broker.check_writes(cx).is_err();
+        let transactional_id = request.transactional_id.as_ref();
+        Produce { broker, cx, image, is_stopped, acks, timeout_ms, transactional_id, received }
+    }
+
     /// Whether the request has null records for a partition that it could otherwise write to.
     fn has_null_records(&self, request: &ProduceRequest) -> bool {
         request.topic_data.iter().any(|topic| {
@@ -329,25 +374,24 @@ impl Produce<'_> {
 
     async fn append(
         &self,
-        Target { partition, origin }: &Target,
+        target: &Target,
         data: &PartitionProduceData,
         waiting: &mut Waiting,
         at: ResponseIndex,
     ) -> PartitionProduceResponse {
-        let index = data.index;
+        let (index, Target { partition, origin, .. }) = (data.index, target);
         let Some(records) = records(data) else { return refused(index, ErrorCode::InvalidRecord) };
-        if let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, records.len() as u64) {
+        let (settings, bytes) = (self.settings(partition), records.len() as u64);
+        zones::count_produced(&self.broker.config, self.image, self.cx, &partition.metrics, bytes);
+        let route = self.route(target, &settings, records.len());
+        if route.is_none()
+            && let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, bytes)
+        {
             return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
         }
-        let settings = self.settings(partition);
         let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
-        let expected_offset = (data.expected_offset != -1).then_some(Offset(data.expected_offset));
-        let forwarder = settings.mirror.as_ref().and_then(|mirror| {
-            let may_forward = settings.copy_end != CopyEnd::Returned
-                && expected_offset.is_none()
-                && !is_transactional(&records);
-            self.broker.mirrors.producer(mirror).filter(|_| may_forward)
-        });
+        let mirror = settings.mirror.as_ref().filter(|_| may_forward(&settings, data, &records));
+        let forwarder = mirror.and_then(|mirror| self.broker.mirrors.producer(mirror));
         // The source validates a forwarded batch. The box keeps the future of other requests small.
         let validation = settings.validation.as_ref().filter(|_| forwarder.is_none());
         let checked = match self.validate_now(validation, &records, &rules) {
@@ -372,6 +416,9 @@ impl Produce<'_> {
             waiting.commits.push(PendingCommit { source: Some(source), ..pending });
             return PartitionProduceResponse { index, ..Default::default() };
         }
+        if let Some(route) = route {
+            return Box::pin(self.enqueue(target, data, (batch, route), (waiting, at))).await;
+        }
         let request = AppendRequest {
             batch,
             origin,
@@ -379,7 +426,7 @@ impl Produce<'_> {
             now_ms: rules.now_ms,
             requires_min_isr: self.acks == -1,
             leader_epoch: None,
-            expected_offset,
+            expected_offset: (data.expected_offset != -1).then_some(Offset(data.expected_offset)),
             stream_shard: (data.stream_shard >= 0).then_some(data.stream_shard),
         };
         let (appended, leader_epoch, flush) = match partition.append_before_flush(request).await {
@@ -388,10 +435,12 @@ impl Produce<'_> {
         };
         waiting.flushes.extend(flush.map(|flush| (at, flush)));
         if self.acks == -1 {
-            match partition.committed(appended.last_offset, leader_epoch) {
-                CommitWait::Ready(Commit::Reached) if !partition.lacks_replicas(&settings) => {}
-                commit => waiting.commits.push(PendingCommit::new(at, commit, partition, settings)),
-            }
+            waiting.add_commit(
+                at,
+                partition.committed(appended.last_offset, leader_epoch),
+                partition,
+                settings,
+            );
         }
         accepted(index, &appended)
     }
@@ -467,7 +516,7 @@ async fn wait_for_commits(
     let limit = std::time::Duration::from_millis(timeout_ms).min(protocol::bounds::CLIENT_WAIT_MAX);
     let deadline = clock.now() + limit;
     let _held = Held::new(&broker.metrics.waiting.produce);
-    for PendingCommit { topic, partition, source, mut commit, of, settings } in waiting {
+    for PendingCommit { topic, partition, source, mut commit, requires_min_isr, of, settings } in waiting {
         let reply = &mut response.responses[topic].partition_responses[partition];
         if let Some(source) = source {
             (*reply, commit) = match clock.timeout_at(deadline, source).await {
@@ -483,7 +532,9 @@ async fn wait_for_commits(
             continue;
         }
         let error = match clock.timeout_at(deadline, commit.wait()).await {
-            Ok(Commit::Reached) if of.lacks_replicas(&settings) => ErrorCode::NotEnoughReplicasAfterAppend,
+            Ok(Commit::Reached) if requires_min_isr && of.lacks_replicas(&settings) => {
+                ErrorCode::NotEnoughReplicasAfterAppend
+            }
             Ok(Commit::Reached) => continue,
             Ok(Commit::Lost) => ErrorCode::NotLeaderOrFollower,
             Err(_) => {
@@ -511,14 +562,15 @@ impl Broker {
                     continue;
                 };
                 let Some(partition) = found.partition(reply.index) else { continue };
+                let leader = steering::leader_for(&self.config, image, cx, &found.name, partition);
                 reply.current_leader = LeaderIdAndEpoch {
-                    leader_id: partition.leader,
+                    leader_id: leader,
                     leader_epoch: partition.leader_epoch,
                     ..Default::default()
                 };
-                if let Some((endpoint, rack)) = self.endpoint(image, partition.leader, &cx.listener().name) {
-                    reported.entry(partition.leader).or_insert_with(|| NodeEndpoint {
-                        node_id: partition.leader,
+                if let Some((endpoint, rack)) = self.endpoint(image, leader, &cx.listener().name) {
+                    reported.entry(leader).or_insert_with(|| NodeEndpoint {
+                        node_id: leader,
                         host: endpoint.host,
                         port: i32::from(endpoint.port),
                         rack,

@@ -51,4 +51,14 @@ pub struct Broken {
     pub trusts_listed_objects: bool,
     /// A leader never deletes objects that its manifest does not list.
     pub leaks_objects: bool,
+    /// An entry lets batches be appended in the order in which their uploads finish.
+    pub appends_in_upload_order: bool,
+    /// An entry sends the later batches of a connection after an append has failed.
+    pub continues_after_failed_call: bool,
+    /// An entry acknowledges a batch by the high watermark of a later leader epoch.
+    pub acknowledges_in_any_epoch: bool,
+    /// A follower does not compare a held batch with the checksum in its reference.
+    pub skips_rebuilt_crc: bool,
+    /// A follower reports to consumers where an epoch ends in its own log.
+    pub follower_decides_truncation: bool,
 }

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -61,6 +61,11 @@ pub struct Peer {
     pub(crate) represented: OnceLock<Box<Represented>>,
     /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
     pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// Whether the peer is in another zone. The broker defines the encoding.
+    pub zone: AtomicU64,
+    /// The produced batches that wait in a queue with its own memory limit. Each allows one more pending response, because
+    /// some producers send a request for each batch.
+    pub queued_batches: AtomicUsize,
 }
 
 /// The user to whom a node has dedicated its connection.

@@ -208,6 +208,7 @@ impl Bound {
             next_connection_id: AtomicU64::new(1),
             is_draining: AtomicBool::new(false),
             one_less: Notify::new(),
+            follower_budget: FrameBudget::new(connection::FOLLOWER_FRAMES_BYTES_MAX),
             traffic: Traffic::default(),
         });
         let accept = self.host.spawn("wire accept", accept(Arc::clone(&inner), self.listener));
@@ -228,6 +229,8 @@ pub(crate) struct Inner {
     is_draining: AtomicBool,
     /// Notified when a connection ends.
     one_less: Notify,
+    /// Producers may hold all of the other budget while they wait for replication.
+    follower_budget: Arc<FrameBudget>,
     traffic: Traffic,
 }
 
@@ -248,6 +251,8 @@ impl Inner {
             is_broker: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
             quota_accounts: std::sync::OnceLock::new(),
+            zone: Default::default(),
+            queued_batches: Default::default(),
         };
         let shared = Arc::new(Shared::new(Arc::clone(self), peer, stream.abort_handle(), admitted));
         self.lock().insert(connection_id, Arc::clone(&shared));

@@ -119,6 +119,11 @@ impl Bucket {
         self.send_small(Operation::Put, self.0.store.put(key, bytes, condition)).await
     }
 
+    /// Writes an object without waiting behind other requests. The caller limits how many such writes run at once.
+    pub async fn put_now(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.send(Operation::Put, self.0.store.put(key, bytes, Condition::Always)).await.map(drop)
+    }
+
     pub async fn upload(&self, key: &str) -> Result<Upload, StoreError> {
         let parts = self.send(Operation::Upload, self.0.store.begin(key)).await?;
         Ok(Upload { bucket: self.clone(), parts })

@@ -75,6 +75,8 @@ pub struct Faults {
     /// A request and its response each take between these two durations.
     pub delay_min: Duration,
     pub delay_max: Duration,
+    /// Writes and reads of objects also take a log-normal time, as in S3.
+    pub has_s3_delays: bool,
     pub stall_max: Duration,
     pub late_max: Duration,
     /// A request without a response fails after this time, as if its connection was reset. None: it never ends.
@@ -90,6 +92,7 @@ impl Default for Faults {
         Faults {
             delay_min: Duration::from_micros(100),
             delay_max: Duration::from_millis(2),
+            has_s3_delays: false,
             stall_max: Duration::from_secs(2),
             late_max: Duration::from_secs(10),
             reset_after: None,
@@ -241,6 +244,16 @@ impl State {
 
     fn delay(&mut self) -> Duration {
         self.faults.delay_min + self.up_to(self.faults.delay_max.saturating_sub(self.faults.delay_min))
+    }
+
+    /// A log-normal delay with `Faults::has_s3_delays`.
+    fn s3_delay(&mut self, median_ms: f64, sigma: f64) -> Duration {
+        if !self.faults.has_s3_delays {
+            return Duration::ZERO;
+        }
+        // The sum of twelve uniform numbers is almost normal.
+        let normal = (0..12).map(|_| self.entropy.below(1001)).sum::<u64>() as f64 / 1000.0 - 6.0;
+        Duration::from_millis((median_ms * (sigma * normal).exp()) as u64)
     }
 
     /// Selects and counts the fault of a request. `special` are the possible faults that not every request can have.

@@ -17,12 +17,15 @@ use broker::group_coordinator::{GroupCoordinator, Groups};
 use broker::group_lag::GroupLag;
 use broker::metrics::telemetry::Telemetry;
 use broker::metrics::{Metrics, Watcher};
+use broker::parcels::{Holding, Parcels};
 use broker::replication::isr_changes::IsrChanges;
 use broker::replication::local_logs::LocalLogs;
+use broker::replication::peers::Peers;
 use broker::replication::replica_fetchers::{FetcherContext, ReplicaFetchers};
 use broker::replication::replicas::Replicas;
 use broker::replication::replication_quotas::ReplicationQuotas;
 use broker::settings::config::{BrokerConfig, Listener};
+use broker::settings::parcels::ParcelSettings;
 use broker::share_partitions::SharePartitions;
 use broker::share_state::StateClient;
 use broker::start_error::StartError;
@@ -46,6 +49,7 @@ use crate::monitoring::http;
 /// The components on which the others are built.
 struct Base {
     logs: LocalLogs,
+    held: Arc<Holding>,
     link: Arc<ControllerLink>,
     to_brokers: Option<ClientSecurity>,
     metrics: Arc<Metrics>,
@@ -80,9 +84,18 @@ impl BrokerServer {
         let link = Arc::new(link.with_request_timeout(std::time::Duration::from_millis(timeout_ms.into())));
         let quotas = Arc::new(ReplicationQuotas::new(host.clock(), &config.server));
         let to_brokers = links.to_brokers;
-        let logs = local_logs(host, config, (metadata, log_dirs), (&link, &to_brokers), &quotas, &metrics);
-        let base =
-            Base { logs, link, to_brokers, metrics, telemetry, replication_quotas: quotas, client_quotas };
+        let (logs, held) =
+            local_logs(host, config, (metadata, log_dirs), (&link, &to_brokers), &quotas, &metrics);
+        let base = Base {
+            logs,
+            held,
+            link,
+            to_brokers,
+            metrics,
+            telemetry,
+            replication_quotas: quotas,
+            client_quotas,
+        };
         let broker = Arc::new_cyclic(|server| BrokerServer {
             log_cleaner: Arc::default(),
             log_dir_moves: LogDirMoves::default(),
@@ -100,7 +113,8 @@ impl BrokerServer {
 
     /// Creates the remaining components. None of them can fail or does any work yet.
     fn assemble(base: Base, table: Table<Broker>, security: &NodeSecurity) -> Arc<Broker> {
-        let Base { logs, link, to_brokers, metrics, telemetry, replication_quotas, client_quotas } = base;
+        let Base { logs, held, link, to_brokers, metrics, telemetry, replication_quotas, client_quotas } =
+            base;
         let host = &logs.host;
         let auto_creation = Arc::new(AutoCreation::new(host, &logs.config.server, &logs.metadata, &link));
         let share_state = Arc::new(StateClient::new(&logs, &auto_creation, to_brokers.clone(), &metrics));
@@ -132,6 +146,8 @@ impl BrokerServer {
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),
             verifier: Verifier::new(&logs, Arc::clone(&transactions), to_brokers.clone()),
             validator: Validator::new(host),
+            parcels: Parcels::new(&logs, held, &to_brokers),
+            relays: Peers::for_relays(&logs, to_brokers.clone()),
             link_security: to_brokers,
             delivery_calls: Default::default(),
             service_calls: Default::default(),
@@ -160,7 +176,9 @@ fn local_logs(
     (link, security): (&Arc<ControllerLink>, &Option<ClientSecurity>),
     quotas: &Arc<ReplicationQuotas>,
     metrics: &Arc<Metrics>,
-) -> LocalLogs {
+) -> (LocalLogs, Arc<Holding>) {
+    let memory_bytes = ParcelSettings::of(&metadata.current(), &config.server, config.node_id).memory_bytes;
+    let held = Holding::new(host.clock(), memory_bytes, &metrics.parcels);
     let fetchers = ReplicaFetchers::new(FetcherContext {
         host: host.clone(),
         node_id: config.node_id,
@@ -171,9 +189,11 @@ fn local_logs(
         link: Arc::clone(link),
         log_dirs: Arc::clone(&log_dirs),
         quotas: Arc::clone(quotas),
+        held: held.clone(),
+        broken: config.broken,
     });
     let replicas = Arc::new(Replicas::new(host, &config, log_dirs.clone(), fetchers, metrics.clone()));
-    LocalLogs { host: host.clone(), config: Arc::new(config), metadata, log_dirs, replicas }
+    (LocalLogs { host: host.clone(), config: Arc::new(config), metadata, log_dirs, replicas }, held)
 }
 
 /// Also reads the time that the last run stored, before anything can be deleted by a wrong clock.

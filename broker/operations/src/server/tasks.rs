@@ -147,6 +147,10 @@ impl BrokerServer {
         self.spawn("isr changes", Arc::clone(changes).run(host.clone(), Arc::clone(&self.link)));
         let shrink = isr_changes::shrink(host.clone(), replicas.clone(), changes.clone(), replicas.lag_max());
         self.spawn("isr shrink", shrink);
+        // Producers wait for this task, so it does not run in the background.
+        let parcels = Arc::clone(&self.parcels).run(broker::handlers::produce::appender(&self.broker));
+        self.abort_at_stop(host.spawn("parcels", parcels));
+        self.keep_running("parcel deletion", async |b| b.parcels.delete_objects().await);
         self.keep_running("stalled log dirs", async |b| {
             b.ready().await;
             stalls::run(&b.logs, &b.link).await;

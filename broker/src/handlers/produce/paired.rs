@@ -10,7 +10,8 @@ use protocol::{ErrorCode, Str};
 
 use super::{Produce, records, written_topics};
 
-const STOPPED: &str = "this cluster of a pair does not accept writes now; `weir mirror list` shows its role";
+pub(super) const STOPPED: &str =
+    "this cluster of a pair does not accept writes now; `weir mirror list` shows its role";
 
 impl Produce<'_> {
     pub(super) async fn finish_in_pair(&self, request: &ProduceRequest, response: &mut ProduceResponse) {

@@ -16,6 +16,7 @@ use protocol::{ErrorCode, Str};
 use storage::Origin;
 
 use super::{Produce, records};
+use crate::broker::Broker;
 use crate::errors::Coded;
 use crate::partition::{AppendError, Partition};
 
@@ -32,11 +33,21 @@ pub(super) struct Target {
     pub(super) partition: Arc<Partition>,
     /// How the log checks the batch, or why its verification failed.
     pub(super) origin: Result<Origin, Refusal>,
+    pub(super) verifier: Verifier,
+}
+
+/// Where the transaction of a batch is verified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verifier {
+    None,
+    ThisRequest,
+    /// The batch waits in a queue first, and the leader may be another broker.
+    AppendCall,
 }
 
 impl Target {
     pub(super) fn new(partition: Arc<Partition>) -> Target {
-        Target { partition, origin: Ok(Origin::Producer) }
+        Target { partition, origin: Ok(Origin::Producer), verifier: Verifier::None }
     }
 }
 
@@ -62,51 +73,59 @@ impl Produce<'_> {
             }
         }
         let all = targets.iter_mut().zip(headers);
-        let batches: Vec<_> = all.filter_map(|(target, header)| target.as_mut().ok().zip(header)).collect();
+        let mut batches: Vec<_> =
+            all.filter_map(|(target, header)| target.as_mut().ok().zip(header)).collect();
         let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else { return targets };
         if batches.iter().all(|(_, header)| producer_of(header) == producer) {
-            self.verify_batches(transactional_id, producer, batches).await;
+            batches.retain_mut(|(target, _)| {
+                let defers = self.defers_verification(&target.partition);
+                target.verifier = if defers { Verifier::AppendCall } else { Verifier::ThisRequest };
+                !defers
+            });
+            verify_batches(self.broker, transactional_id, self.cx.version, batches).await;
         } else {
             let message = Str::from("the request has transactional batches of several producers");
             targets.fill_with(|| Err((ErrorCode::InvalidProducerIdMapping, Some(message.clone()))));
         }
         targets
     }
+}
 
-    async fn verify_batches(
-        &self,
-        transactional_id: &Str,
-        producer: Producer,
-        batches: Vec<(&mut Target, BatchHeader)>,
-    ) {
-        let (adds, verifier) = (self.cx.version >= ADDS_PARTITIONS_FROM, &self.broker.verifier);
-        let mut guarded = Vec::new();
-        for (target, header) in batches {
-            let started = target
-                .partition
-                .start_verification(producer.id, producer.epoch, header.base_sequence, adds)
-                .await;
-            target.origin = match &started {
-                Ok(guard) => Ok(Origin::Transaction { guard: *guard }),
-                Err(error @ AppendError::Mirrored { .. }) => {
-                    Err((error.code(), Some(Str::from(error.to_string()))))
-                }
-                Err(error) => Err((error.code(), None)),
-            };
-            if matches!(started, Ok(Some(_))) {
-                guarded.push(target);
+/// Verifies batches of one producer, which came in Produce requests of this `version`.
+pub(super) async fn verify_batches(
+    broker: &Broker,
+    transactional_id: &Str,
+    version: i16,
+    batches: Vec<(&mut Target, BatchHeader)>,
+) {
+    let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else { return };
+    let (adds, verifier) = (version >= ADDS_PARTITIONS_FROM, &broker.verifier);
+    let mut guarded = Vec::new();
+    for (target, header) in batches {
+        let started = target
+            .partition
+            .start_verification(producer.id, producer.epoch, header.base_sequence, adds)
+            .await;
+        target.origin = match &started {
+            Ok(guard) => Ok(Origin::Transaction { guard: *guard }),
+            Err(error @ AppendError::Mirrored { .. }) => {
+                Err((error.code(), Some(Str::from(error.to_string()))))
             }
+            Err(error) => Err((error.code(), None)),
+        };
+        if matches!(started, Ok(Some(_))) {
+            guarded.push(target);
         }
-        if guarded.is_empty() || !verifier.is_required(producer, adds) {
-            return;
-        }
-        let name = |target: &&mut Target| (target.partition.topic.clone(), target.partition.id.partition);
-        let partitions = guarded.iter().map(name).collect();
-        let codes = verifier.verify(transactional_id, producer, partitions, adds).await;
-        assert_eq!(codes.len(), guarded.len(), "the verifier returns a code for each partition");
-        for (target, code) in guarded.into_iter().zip(codes).filter(|(_, code)| code.is_error()) {
-            target.origin = Err(refusal(code, self.cx.version));
-        }
+    }
+    if guarded.is_empty() || !verifier.is_required(producer, adds) {
+        return;
+    }
+    let name = |target: &&mut Target| (target.partition.topic.clone(), target.partition.id.partition);
+    let partitions = guarded.iter().map(name).collect();
+    let codes = verifier.verify(transactional_id, producer, partitions, adds).await;
+    assert_eq!(codes.len(), guarded.len(), "the verifier returns a code for each partition");
+    for (target, code) in guarded.into_iter().zip(codes).filter(|(_, code)| code.is_error()) {
+        target.origin = Err(refusal(code, version));
     }
 }
 

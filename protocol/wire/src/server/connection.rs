@@ -33,6 +33,7 @@ use crate::frame::{Frame, FrameError, FrameReader};
 const TURN_BYTES: u64 = 2 << 20;
 /// Tokio gives each poll a budget of 128 units.
 const BUDGET_UNIT_BYTES: u64 = TURN_BYTES / 128;
+pub(super) const FOLLOWER_FRAMES_BYTES_MAX: usize = 32 << 20;
 
 /// An HTTP client shows this text. A TLS client reports that the server does not use TLS, instead of a lost connection.
 const TO_FOREIGN_PEER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
@@ -156,7 +157,7 @@ async fn read_requests(
     queue: &ResponseQueue,
 ) -> Option<End> {
     loop {
-        queue.room().await;
+        queue.room(shared.peer.queued_batches.load(Ordering::Relaxed)).await;
         frames.set_bytes_max(session.frame_bytes_max(shared.server.config.request_bytes_max));
         let frame = tokio::select! {
             biased;
@@ -204,7 +205,10 @@ async fn next_frame(shared: &Shared, frames: &mut FrameReader) -> Result<Option<
     while let Some(mute) = shared.muted_for() {
         clock.sleep_until(clock.now() + mute).await;
     }
-    frames.next(&shared.server.config.budget, shared).await
+    let server = &shared.server;
+    frames
+        .next(if shared.peer.is_follower() { &server.follower_budget } else { &server.config.budget }, shared)
+        .await
 }
 
 /// Writes responses until the connection ends.

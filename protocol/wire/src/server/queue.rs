@@ -6,8 +6,8 @@
 //! Reader and writer are two futures of one task, so the lock is never contended and no wake-ups are needed: the task
 //! polls the writer after the reader, and the reader again when there is room.
 //!
-//! **Invariant:** `slots.len() <= responses_max`, and no request is read while queued responses use `bytes_max` of
-//! memory.
+//! **Invariant:** `slots.len() <= responses_max + EXTRA_RESPONSES_MAX`, and no request is read while queued responses
+//! use `bytes_max` of memory.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
@@ -21,6 +21,7 @@ use crate::reply::{Encoded, EncodedReply};
 
 /// Clients usually have at most five requests in flight.
 const POLLED_MAX: usize = 8;
+const EXTRA_RESPONSES_MAX: usize = 8192;
 
 /// The data about a request that is kept until its response is sent.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +59,7 @@ struct State {
     many: FuturesUnordered<BoxFuture<'static, (u64, RequestInfo, EncodedReply)>>,
     /// The memory of ready responses that are not written yet.
     memory_bytes: usize,
+    extra_responses: usize,
     reader_waits: bool,
     /// The ordered part of a request is running.
     is_handling: bool,
@@ -88,6 +90,7 @@ impl ResponseQueue {
             few: Vec::new(),
             many: FuturesUnordered::new(),
             memory_bytes: 0,
+            extra_responses: 0,
             reader_waits: false,
             is_handling: false,
             is_writing: false,
@@ -131,10 +134,11 @@ impl ResponseQueue {
         self.state.lock().is_half_closed = true;
     }
 
-    /// Waits until another request may be dispatched.
-    pub(super) async fn room(&self) {
+    /// Waits until another request may be dispatched. See `Peer::queued_batches` for `extra_responses`.
+    pub(super) async fn room(&self, extra_responses: usize) {
         std::future::poll_fn(|_| {
             let mut state = self.state.lock();
+            state.extra_responses = extra_responses.min(EXTRA_RESPONSES_MAX);
             state.reader_waits = !self.has_room(&state);
             if state.reader_waits { Poll::Pending } else { Poll::Ready(()) }
         })
@@ -142,7 +146,7 @@ impl ResponseQueue {
     }
 
     fn has_room(&self, state: &State) -> bool {
-        state.slots.len() < self.responses_max && state.memory_bytes < self.bytes_max
+        state.slots.len() < self.responses_max + state.extra_responses && state.memory_bytes < self.bytes_max
     }
 
     /// Whether the reader is waiting and the queue has room again.

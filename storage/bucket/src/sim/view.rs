@@ -97,7 +97,11 @@ impl View {
             Write::Delete(_) => Some(Fault::Partial),
             _ => None,
         };
-        let plan = self.plan(operation, key, &OF_WRITES.into_iter().chain(special).collect::<Vec<_>>());
+        let mut plan = self.plan(operation, key, &OF_WRITES.into_iter().chain(special).collect::<Vec<_>>());
+        if let Write::Put(_, bytes, _) = &write {
+            let mebibytes = bytes.len() as f64 / f64::from(1 << 20);
+            plan.request_delay += self.store.0.lock_anyway().s3_delay(60.0 + 20.0 * mebibytes, 0.29);
+        }
         self.admit(&plan).await?;
         let arrival = self.clock.now() + plan.request_delay;
         let written = {
@@ -140,7 +144,8 @@ impl ObjectStore for View {
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
         Box::pin(async move {
-            let plan = self.plan(Operation::Get, key, &[Fault::Partial]);
+            let mut plan = self.plan(Operation::Get, key, &[Fault::Partial]);
+            plan.response_delay += self.store.0.lock_anyway().s3_delay(27.0, 0.62);
             let mut object = self.read(&plan, |objects| objects.get(key, range)).await??;
             if plan.fault == Some(Fault::Partial) {
                 let length = self.store.0.lock_anyway().entropy.below(object.bytes.len().max(1) as u64);

@@ -1,0 +1,130 @@
+//! Passes a validated batch to `parcels` instead of the log, and builds its response from the leader's result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::zones::Via;
+use protocol::ErrorCode;
+use protocol::batch::Batch;
+use protocol::ids::Offset;
+use protocol::messages::envelope_request::CarriedBatch;
+use protocol::messages::envelope_response::AppendResult;
+use protocol::messages::produce_request::PartitionProduceData;
+use protocol::messages::produce_response::PartitionProduceResponse;
+
+use super::verification::{Target, Verifier};
+use super::{PendingCommit, Produce, ResponseIndex, Waiting, refused};
+use crate::parcels::{Parcels, Route, Submission, Transaction, failure};
+use crate::partition::waiters::Commit;
+use crate::partition::{CommitWait, Partition, Role};
+use crate::settings::topic_settings::TopicSettings;
+
+impl Produce<'_> {
+    #[inline]
+    fn is_ordinary(&self, settings: &TopicSettings) -> bool {
+        settings.via == Via::Network && !Parcels::are_queued(self.cx)
+    }
+
+    /// Whether a transactional batch goes to the queue, so that the leader verifies it later.
+    pub(super) fn defers_verification(&self, partition: &Partition) -> bool {
+        let (parcels, config) = (&self.broker.parcels, &self.broker.config);
+        let is_used = self.image.configs.has_via() || config.via != Via::Network;
+        (is_used && parcels.is_entry(self.image, partition.id, &self.settings(partition)))
+            || (Parcels::are_queued(self.cx) && parcels.has_queue(self.cx, partition.id))
+    }
+
+    /// None if the batch goes straight to the log.
+    #[inline]
+    pub(super) fn route(&self, target: &Target, settings: &TopicSettings, bytes: usize) -> Option<Route> {
+        match target.verifier {
+            Verifier::ThisRequest => None,
+            Verifier::None if self.is_ordinary(settings) => None,
+            Verifier::None | Verifier::AppendCall => self.route_at_entry(target, settings, bytes),
+        }
+    }
+
+    fn route_at_entry(&self, target: &Target, settings: &TopicSettings, bytes: usize) -> Option<Route> {
+        let (parcels, id) = (&self.broker.parcels, target.partition.id);
+        if parcels.is_entry(self.image, id, settings) {
+            let timeout_ms =
+                if self.acks == 0 { u64::MAX } else { u64::try_from(self.timeout_ms).unwrap_or(0) };
+            let route = parcels.route(
+                self.cx,
+                self.image,
+                (id, settings.via),
+                bytes,
+                Duration::from_millis(timeout_ms),
+            );
+            if matches!(route, Route::Bucket { .. }) || target.partition.role() != Role::Leader {
+                return Some(route);
+            }
+        }
+        (target.verifier == Verifier::AppendCall || parcels.has_queue(self.cx, id)).then_some(Route::Direct)
+    }
+
+    /// Returns a placeholder, which `wait_for_commits` replaces.
+    pub(super) async fn enqueue(
+        &self,
+        target: &Target,
+        data: &PartitionProduceData,
+        (batch, route): (Batch, Route),
+        (waiting, at): (&mut Waiting, ResponseIndex),
+    ) -> PartitionProduceResponse {
+        let (partition, header, requires_min_isr) =
+            (Arc::clone(&target.partition), batch.header, self.acks == -1);
+        let settings = self.settings(&partition);
+        let transaction =
+            self.transactional_id.filter(|_| target.verifier == Verifier::AppendCall).map(|id| Transaction {
+                id: id.detached(),
+                producer: (header.producer_id.0, header.producer_epoch),
+                produce_version: self.cx.version,
+            });
+        let (expected_offset, stream_shard) = (data.expected_offset, data.stream_shard);
+        let conditions =
+            CarriedBatch { requires_min_isr, expected_offset, stream_shard, ..Default::default() };
+        // `paired.rs` explains the second reason.
+        let disconnects_on_error =
+            self.acks == 0 || (settings.log.failover_epoch > 0 && header.has_producer_id());
+        let submission = Submission {
+            partition: partition.id,
+            batch,
+            route,
+            conditions,
+            transaction,
+            disconnects_on_error,
+        };
+        let result = self.broker.parcels.submit(self.cx, submission).await;
+        let pending = PendingCommit::new(at, CommitWait::Ready(Commit::Lost), &partition, settings);
+        let source = async move {
+            let result = result.await.unwrap_or_else(|_| failure(ErrorCode::NotLeaderOrFollower, ""));
+            let mut commit = Commit::Reached;
+            if result.error_code != ErrorCode::None.code() {
+                partition.metrics.failed_produce_requests.inc();
+            } else if requires_min_isr {
+                let last_offset = Offset(result.base_offset + i64::from(header.last_offset_delta));
+                commit = partition.committed_at_entry(last_offset, result.leader_epoch).await;
+            }
+            (response(partition.id.partition, result), CommitWait::Ready(commit))
+        };
+        waiting.commits.push(PendingCommit { source: Some(Box::pin(source)), requires_min_isr, ..pending });
+        waiting.has_queued = true;
+        refused(data.index, ErrorCode::None)
+    }
+}
+
+fn response(index: i32, result: AppendResult) -> PartitionProduceResponse {
+    let mut response = PartitionProduceResponse {
+        index,
+        error_code: result.error_code,
+        base_offset: result.base_offset,
+        log_append_time_ms: result.append_time_ms,
+        log_start_offset: result.log_start_offset,
+        error_message: Some(result.error_message).filter(|message| !message.is_empty()),
+        ..Default::default()
+    };
+    if result.leader_id >= 0 {
+        response.current_leader.leader_id = result.leader_id;
+        response.current_leader.leader_epoch = result.leader_epoch;
+    }
+    response
+}

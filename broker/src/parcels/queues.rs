@@ -1,0 +1,223 @@
+//! The batches that wait at their entry, in one queue for each connection and partition.
+//!
+//! **Invariant:** a queue has at most one append call in flight. If the producer will retry a batch, the later ones fail
+//! too. They could otherwise overtake it, because a producer that the leader does not know may start at any sequence.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use host::Instant;
+use protocol::batch::BatchHeader;
+use protocol::ids::PartitionId;
+use protocol::messages::envelope_request::CarriedBatch;
+use protocol::messages::envelope_response::AppendResult;
+use protocol::{ErrorCode, Str};
+use tokio::sync::oneshot;
+use wire::Context;
+
+use super::Contents;
+use super::calls::{CALL_BYTES, Transaction};
+use crate::partition::Carried;
+use crate::settings::broken::Broken;
+
+/// How long batches may arrive that the producer sent before it learned of a failure.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// Each listener numbers its own connections.
+pub(super) type ConnectionKey = (u64, Str);
+pub(super) type QueueKey = (ConnectionKey, PartitionId);
+
+pub(super) fn connection_key(cx: &Context) -> ConnectionKey {
+    (cx.connection_id(), cx.listener().name.clone())
+}
+
+pub(crate) fn failure(error: ErrorCode, message: &'static str) -> AppendResult {
+    AppendResult { error_code: error.code(), error_message: Str::from_static(message), ..Default::default() }
+}
+
+/// The result of a batch behind a failed one. All producers retry after this error, and know that nothing was written.
+pub(crate) fn after_failure() -> AppendResult {
+    failure(ErrorCode::NotEnoughReplicas, "an earlier batch for this partition has failed")
+}
+
+/// FENCED_LEADER_EPOCH reports a closed shard of a stream, to which the batch is not sent again.
+pub(crate) fn fails_later_batches(result: &AppendResult) -> bool {
+    let error = ErrorCode::from_code(result.error_code);
+    error.is_retriable() && error != ErrorCode::FencedLeaderEpoch
+}
+
+/// The sender of a batch. The batch counts in `Peer::queued_batches` until it has a result.
+pub(super) struct Producer {
+    cx: Context,
+    disconnects_on_error: bool,
+    result: oneshot::Sender<AppendResult>,
+}
+
+impl Producer {
+    pub(super) fn new(
+        cx: &Context,
+        disconnects_on_error: bool,
+    ) -> (Producer, oneshot::Receiver<AppendResult>) {
+        let (result, receiver) = oneshot::channel();
+        cx.peer().queued_batches.fetch_add(1, Ordering::Relaxed);
+        (Producer { cx: cx.clone(), disconnects_on_error, result }, receiver)
+    }
+
+    pub(super) fn respond(self, result: AppendResult) {
+        if self.disconnects_on_error && result.error_code != ErrorCode::None.code() {
+            self.cx.disconnect();
+        }
+        self.cx.peer().queued_batches.fetch_sub(1, Ordering::Release);
+        // The producer may have stopped waiting.
+        let _ = self.result.send(result);
+    }
+}
+
+pub(super) struct Queued {
+    pub(super) contents: Arc<Contents>,
+    pub(super) conditions: CarriedBatch,
+    pub(super) transaction: Option<Transaction>,
+    pub(super) producer: Producer,
+    /// The leader has lost its download.
+    pub(super) is_resent: bool,
+}
+
+/// Consecutive batches of one queue and one transaction. It is not empty.
+pub(super) type Run = Vec<Queued>;
+
+#[derive(Default)]
+struct Queue {
+    batches: VecDeque<Queued>,
+    is_calling: bool,
+    /// The batch of an idempotent producer whose retry must come next, and when it failed.
+    failed: Option<(BatchHeader, Instant)>,
+}
+
+impl Queue {
+    fn is_unused(&self) -> bool {
+        self.batches.is_empty() && !self.is_calling && self.failed.is_none()
+    }
+
+    fn take_run(&mut self) -> Run {
+        let (mut run, mut bytes) = (Run::new(), 0);
+        while bytes < CALL_BYTES {
+            let is_next = |it: &mut Queued| {
+                it.contents.delivered.get().is_some()
+                    && run.first().is_none_or(|first| first.transaction == it.transaction)
+            };
+            let Some(next) = self.batches.pop_front_if(is_next) else { break };
+            bytes += next.contents.bytes.len();
+            run.push(next);
+        }
+        self.is_calling = !run.is_empty();
+        run
+    }
+}
+
+pub(super) struct Queues {
+    by_key: BTreeMap<QueueKey, Queue>,
+    /// The queues that may have a run.
+    changed: BTreeSet<QueueKey>,
+    broken: Broken,
+}
+
+impl Queues {
+    pub(super) fn new(broken: Broken) -> Queues {
+        Queues { by_key: BTreeMap::new(), changed: BTreeSet::new(), broken }
+    }
+
+    pub(super) fn contains(&self, key: &QueueKey) -> bool {
+        self.by_key.contains_key(key)
+    }
+
+    /// Returns false if the batch has failed, because it would overtake a retry.
+    pub(super) fn push(&mut self, queued: Queued) -> bool {
+        let queue = self.by_key.entry(queued.contents.queue.clone()).or_default();
+        let header = queued.contents.batch.header;
+        if let Some((failed, _)) = queue.failed
+            && (failed.producer_id, failed.producer_epoch) == (header.producer_id, header.producer_epoch)
+        {
+            if header.base_sequence > failed.base_sequence {
+                queued.producer.respond(after_failure());
+                return false;
+            }
+            queue.failed = None;
+        }
+        queue.batches.push_back(queued);
+        true
+    }
+
+    /// Lets a batch be appended after the earlier ones of its queue.
+    pub(super) fn release(&mut self, contents: &Contents, carried: Option<Carried>) {
+        assert!(contents.delivered.set(carried).is_ok(), "a batch is delivered once");
+        self.changed.insert(contents.queue.clone());
+    }
+
+    /// The caller must pass each run to `finish` or `resend`.
+    pub(super) fn take_ready(&mut self) -> Vec<Run> {
+        let mut runs = Vec::new();
+        for key in std::mem::take(&mut self.changed) {
+            let Some(queue) = self.by_key.get_mut(&key).filter(|queue| !queue.is_calling) else { continue };
+            if self.broken.appends_in_upload_order {
+                queue.batches.make_contiguous().sort_by_key(|it| it.contents.delivered.get().is_none());
+            }
+            runs.extend(Some(queue.take_run()).filter(|run| !run.is_empty()));
+        }
+        runs
+    }
+
+    fn end_call(&mut self, key: &QueueKey) -> &mut Queue {
+        self.changed.insert(key.clone());
+        let queue = self.by_key.get_mut(key).expect("a queue remains during its call");
+        queue.is_calling = false;
+        queue
+    }
+
+    /// Returns a run of which the leader has appended nothing.
+    pub(super) fn resend(&mut self, run: Run) {
+        let queue = self.end_call(&run[0].contents.queue);
+        for queued in run.into_iter().rev() {
+            queue.batches.push_front(Queued { is_resent: true, ..queued });
+        }
+    }
+
+    /// Takes one result for each batch of the run.
+    pub(super) fn finish(
+        &mut self,
+        run: Run,
+        results: &mut impl Iterator<Item = AppendResult>,
+        now: Instant,
+    ) {
+        let (key, mut failed) = (run[0].contents.queue.clone(), None);
+        for (queued, result) in run.into_iter().zip(results) {
+            if fails_later_batches(&result) && !self.broken.continues_after_failed_call {
+                failed.get_or_insert(queued.contents.batch.header);
+            }
+            queued.producer.respond(result);
+        }
+        let queue = self.end_call(&key);
+        if let Some(header) = failed {
+            queue.batches.drain(..).for_each(|later| later.producer.respond(after_failure()));
+            self.note_failure(key, &header, now);
+        } else if queue.is_unused() {
+            self.by_key.remove(&key);
+        }
+    }
+
+    pub(super) fn note_failure(&mut self, key: QueueKey, header: &BatchHeader, now: Instant) {
+        if header.has_producer_id() {
+            self.by_key.entry(key).or_default().failed = Some((*header, now));
+        }
+    }
+
+    /// Returns whether a queue remains.
+    pub(super) fn expire(&mut self, now: Instant) -> bool {
+        self.by_key.retain(|_, queue| {
+            queue.failed = queue.failed.filter(|(_, at)| now < *at + FAILURE_AGE_MAX);
+            !queue.is_unused()
+        });
+        !self.by_key.is_empty()
+    }
+}

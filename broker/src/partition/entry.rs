@@ -1,0 +1,77 @@
+//! Waits on any in-sync replica for the commit of a batch that the leader has appended for it.
+//!
+//! **Invariant:** a high watermark of another leader epoch proves nothing by itself, because another record may have
+//! replaced the batch. The log must then have the epoch of the append at that offset.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::ids::Offset;
+use tokio::sync::oneshot;
+
+use super::waiters::Commit;
+use super::{Partition, Role};
+
+/// If a new leader lacks the batch, the high watermark of an idle partition never passes its offset.
+const WAIT_IN_LATER_EPOCH_MAX: Duration = Duration::from_secs(1);
+
+enum Progress {
+    Ended(Commit),
+    PassedInLaterEpoch,
+    /// No receiver means that this replica does not know the epoch of the append yet.
+    Waiting((Role, i32), Option<oneshot::Receiver<Commit>>),
+}
+
+impl Partition {
+    /// Cancellation is safe: it changes nothing.
+    pub(crate) async fn committed_at_entry(
+        self: &Arc<Self>,
+        last_offset: Offset,
+        leader_epoch: i32,
+    ) -> Commit {
+        loop {
+            let (role, passed) = match self.commit_progress(last_offset, leader_epoch) {
+                Progress::Ended(commit) => return commit,
+                Progress::PassedInLaterEpoch => break,
+                Progress::Waiting(role, passed) => (role, passed),
+            };
+            match passed {
+                None => self.leaves(role).await,
+                Some(passed) if role.1 == leader_epoch => tokio::select! {
+                    biased;
+                    _ = passed => {}
+                    () = self.leaves(role) => {}
+                },
+                Some(passed) => {
+                    let clock = self.state().context.clock.clone();
+                    if clock.timeout(WAIT_IN_LATER_EPOCH_MAX, passed).await.is_err() {
+                        return Commit::Lost;
+                    }
+                }
+            }
+        }
+        let (partition, disk) = (Arc::clone(self), self.disk());
+        let has_batch = disk.read(move |_| {
+            let log = partition.log();
+            last_offset < log.high_watermark() && log.leader_epoch_of(last_offset) == Some(leader_epoch)
+        });
+        if matches!(has_batch.await, Ok(true)) { Commit::Reached } else { Commit::Lost }
+    }
+
+    fn commit_progress(&self, last_offset: Offset, leader_epoch: i32) -> Progress {
+        let mut state = self.state();
+        let (role, epoch) = (state.membership.role, state.membership.leader_epoch);
+        let is_in_sync = state.membership.isr.contains(&state.membership.node_id);
+        if role == Role::None || (epoch >= leader_epoch && !is_in_sync) {
+            Progress::Ended(Commit::Lost)
+        } else if epoch < leader_epoch {
+            Progress::Waiting((role, epoch), None)
+        } else if last_offset >= state.offsets.high_watermark {
+            Progress::Waiting((role, epoch), Some(state.waiters.wait_for_commit(last_offset)))
+        } else if epoch == leader_epoch || state.context.broken.acknowledges_in_any_epoch {
+            Progress::Ended(Commit::Reached)
+        } else {
+            Progress::PassedInLaterEpoch
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! The order and the acknowledgement of single batches. Three cases also run with the bug that they must detect.
+
+use broker::Broken;
+use bucket::sim::Faults;
+use host::Task;
+use host::sim::CrashKind;
+use protocol::ErrorCode;
+use protocol::batch::BatchOptions;
+use protocol::messages::ProduceRequest;
+use tests::sim::client::{produce_request, produced};
+use wire::client::Session;
+
+use super::rig::{MS, Rig, SECOND};
+use super::writer::sequenced;
+
+/// One partition, and a connection to one of its replicas.
+struct Case {
+    rig: Rig,
+    /// The first one leads, and the second one is its successor.
+    replicas: [i32; 3],
+    session: Session,
+}
+
+impl Case {
+    fn new(entry: usize, broken: Broken) -> Case {
+        let rig = Rig::broken("bucket", 1, &[], broken);
+        rig.cluster.parcel_store.set_faults(Faults::default());
+        let replicas: [i32; 3] = rig.partition(0).replicas[..].try_into().unwrap();
+        let node = rig.client(replicas[entry]).node(replicas[entry]).unwrap();
+        Case { session: rig.wait(async move { node.session().await.unwrap() }), rig, replicas }
+    }
+
+    fn request(&self, options: BatchOptions, value: &str) -> ProduceRequest {
+        let request = produce_request(("t", self.rig.topic_id()), 0, self.rig.admin.batch(options, value));
+        ProduceRequest { timeout_ms: 25_000, ..request }
+    }
+
+    fn call(&self, request: ProduceRequest) -> Task<(ErrorCode, i64)> {
+        let session = self.session.clone();
+        let call = async move { produced(&session.call(&request).await.unwrap()).unwrap() };
+        let task = self.rig.cluster.world.host().spawn("produce", call);
+        self.rig.run_for(MS);
+        task
+    }
+
+    fn send(&self, value: &str) -> Task<(ErrorCode, i64)> {
+        self.call(self.request(BatchOptions::default(), value))
+    }
+
+    fn send_sequence(&self, sequence: i32) -> Task<(ErrorCode, i64)> {
+        self.call(self.request(sequenced(7, sequence), &sequence.to_string()))
+    }
+
+    fn result(&self, sent: Task<(ErrorCode, i64)>) -> (ErrorCode, i64) {
+        self.rig.wait(sent).unwrap()
+    }
+
+    fn values(&self) -> Vec<String> {
+        self.rig.run_for(2 * SECOND);
+        self.rig.log("t", 0).into_iter().map(|(_, value)| value).collect()
+    }
+
+    fn machines(&self) -> [&host::sim::Node; 3] {
+        self.replicas.map(|id| self.rig.cluster.machine(id))
+    }
+}
+
+#[test]
+fn sim_a_fast_upload_does_not_overtake_a_slow_one() {
+    for (appends_in_upload_order, expected) in [(false, ["a", "b"]), (true, ["b", "a"])] {
+        let case = Case::new(1, Broken { appends_in_upload_order, ..Broken::default() });
+        let store = &case.rig.cluster.parcel_store;
+        store.set_faults(Faults { delay_min: 200 * MS, delay_max: 200 * MS, ..Faults::default() });
+        drop(case.send("a"));
+        case.rig.run_for(260 * MS);
+        store.set_faults(Faults::default());
+        drop(case.send("b"));
+        assert_eq!(case.values(), expected);
+    }
+}
+
+#[test]
+fn sim_later_batches_do_not_overtake_the_retry_of_a_failed_one() {
+    for (continues_after_failed_call, expected) in [(false, &["0", "1", "2"][..]), (true, &["1", "2"][..])] {
+        let case = Case::new(1, Broken { continues_after_failed_call, ..Broken::default() });
+        let ([leader, entry, _], world) = (case.machines(), &case.rig.cluster.world);
+        case.result(case.send("opens the connections"));
+        world.partition(leader, entry);
+        let first = case.send_sequence(0);
+        case.rig.run_for(SECOND);
+        let queued = case.send_sequence(1);
+        world.reset_connections(leader, entry);
+        world.heal_all();
+        assert_eq!(case.result(first).0, ErrorCode::NotLeaderOrFollower);
+        let late = case.send_sequence(2);
+        case.result(queued);
+        case.result(late);
+        for sequence in 0..3 {
+            case.result(case.send_sequence(sequence));
+        }
+        assert_eq!(case.values()[1..], *expected);
+    }
+}
+
+#[test]
+fn sim_an_entry_does_not_acknowledge_a_batch_that_the_next_leader_has_replaced() {
+    for (acknowledges_in_any_epoch, expected) in
+        [(false, ErrorCode::NotLeaderOrFollower), (true, ErrorCode::None)]
+    {
+        let case = Case::new(2, Broken { acknowledges_in_any_epoch, ..Broken::default() });
+        let ([leader, successor, _], rig) = (case.machines(), &case.rig);
+        rig.cluster.world.partition(leader, successor);
+        let sent = case.send("lost");
+        rig.run_for(SECOND);
+        rig.cluster.crash(case.replicas[0], CrashKind::Power);
+        while rig.partition(0).leader != case.replicas[1] {
+            rig.run_for(10 * MS);
+        }
+        rig.run_for(50 * MS);
+        let (node, request) =
+            (rig.admin.node(case.replicas[1]).unwrap(), case.request(BatchOptions::default(), "other"));
+        let replacing = rig.wait(async move { produced(&node.call(&request).await.unwrap()) });
+        assert_eq!((replacing, case.result(sent)), (Some((ErrorCode::None, 0)), (expected, 0)));
+    }
+}
+
+#[test]
+fn sim_a_new_epoch_of_the_same_leader_fails_no_batch() {
+    let case = Case::new(1, Broken::default());
+    let ([.., slow], epoch) = (case.machines(), case.rig.partition(0).leader_epoch);
+    slow.pause();
+    assert_eq!(case.result(case.send("a")), (ErrorCode::None, 0));
+    assert!(case.rig.partition(0).leader_epoch > epoch);
+}
+
+#[test]
+fn sim_a_leader_that_has_lost_its_download_gets_the_bytes() {
+    let case = Case::new(1, Broken::default());
+    let [leader, ..] = case.machines();
+    // The second batch waits behind the slow append of the first, until its download has expired.
+    leader.set_disk_faults(host::sim::DiskFaults {
+        stalls_per_million: 1_000_000,
+        stall: 7 * SECOND,
+        ..Default::default()
+    });
+    let first = case.send("a");
+    case.rig.run_for(300 * MS);
+    leader.set_disk_faults(Default::default());
+    let second = case.send("b");
+    assert_eq!([case.result(first), case.result(second)], [(ErrorCode::None, 0), (ErrorCode::None, 1)]);
+    assert!(case.rig.each(|it| it.missed_references.get())[case.replicas[0] as usize - 11] > 0);
+    assert_eq!(case.values(), ["a", "b"]);
+}
+
+#[test]
+fn sim_a_switch_to_the_network_keeps_the_order() {
+    for entry in [0, 1] {
+        let case = Case::new(entry, Broken::default());
+        drop(case.send("a"));
+        case.rig.set_via("t", "network");
+        case.rig.run_for(50 * MS);
+        drop(case.send("b"));
+        assert_eq!(case.values(), ["a", "b"]);
+    }
+}
+
+#[test]
+fn sim_records_without_acknowledgements_survive_a_disconnect_and_a_shutdown() {
+    for stops in [false, true] {
+        let case = Case::new(1, Broken::default());
+        let (rig, entry) = (&case.rig, case.replicas[1]);
+        for value in ["a", "b", "c"] {
+            let request = ProduceRequest { acks: 0, ..case.request(BatchOptions::default(), value) };
+            case.session.connection().send_one_way(9, &request).unwrap();
+        }
+        rig.run_for(10 * MS);
+        case.session.connection().close("the producer has ended");
+        assert!(rig.log("t", 0).is_empty());
+        if stops {
+            let broker = rig.cluster.live_brokers().remove(&entry).unwrap();
+            rig.wait(rig.cluster.machine(entry).host().spawn("stop", async move { broker.stop().await }))
+                .unwrap();
+            assert!(rig.cluster.parcel_store.keys().is_empty());
+            rig.cluster.crash(entry, CrashKind::Process);
+            rig.cluster.restart(entry);
+        }
+        assert_eq!(case.values(), ["a", "b", "c"]);
+    }
+}
+
+#[test]
+fn sim_the_leader_checks_sequences_and_expected_offsets_for_an_entry() {
+    let case = Case::new(1, Broken::default());
+    let results = [0, 0, 2, 1].map(|sequence| case.send_sequence(sequence)).map(|sent| case.result(sent));
+    let (none, gap) = (ErrorCode::None, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(results, [(none, 0), (none, 0), (gap, -1), (none, 1)]);
+    for (offset, expected) in [(1, (ErrorCode::OffsetOutOfRange, -1)), (2, (none, 2))] {
+        let mut request = ProduceRequest { acks: 1, ..case.request(BatchOptions::default(), "x") };
+        request.topic_data[0].partition_data[0].expected_offset = offset;
+        assert_eq!(case.result(case.call(request)), expected);
+    }
+}
