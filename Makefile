@@ -69,7 +69,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults balancer frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
@@ -92,6 +92,10 @@ faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, wi
 
 balancer: build ## run the long tests of healing, balancing and a rolling restart on six nodes
 	BALANCER=long cargo test --release --locked --workspace --test cluster balancer -- --test-threads 1
+
+steering: build test-deps ## run five client libraries and librdkafka 2.4 in one zone through 50 restarts
+	tests/runtimes.sh python -m pip install -q --upgrade --target target/old-librdkafka confluent-kafka==2.4.0
+	RESTARTS=50 OLD_LIBRDKAFKA="$(CURDIR)/target/old-librdkafka" cargo test --release --locked --workspace --test cluster steering -- --nocapture
 
 frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, MirrorMaker, Flink and Spark
 	@tests/frameworks/engines.sh install

@@ -323,6 +323,7 @@ impl<'a> Lookup<'a> {
             let copy_delay_ms_max = Some(self.long("weir.remote.copy.max.delay.ms")).filter(|ms| *ms >= 0);
             LogBackup {
                 interval: LogBackup::interval(regular, copy_delay_ms_max),
+                has_copy_delay: copy_delay_ms_max.is_some(),
                 is_restored: self.internal.is_none() && !self.text("weir.remote.restored.from").is_empty(),
             }
         })

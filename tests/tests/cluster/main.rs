@@ -9,3 +9,4 @@ mod log_dirs;
 mod nearest_replica;
 mod quorum;
 mod quotas;
+mod steering;
