@@ -1,5 +1,5 @@
 # To be sourced: runs Weir on loopback in a temporary directory. At the end of the script, it stops all background jobs and
-# deletes that directory. WEIR selects the binary, and WEIR_PORT the first of 40 ports.
+# deletes that directory. WEIR selects the binary, and WEIR_PORT the first of 50 ports.
 # shellcheck shell=bash
 WEIR=$(realpath -m "${WEIR:-$(dirname "${BASH_SOURCE[0]}")/../target/release/weir}")
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
@@ -9,6 +9,8 @@ work=$(realpath "$work")
 more_settings=()
 # A program that starts each node. Its arguments are the log directory and the command.
 node_wrapper=
+# The nodes after the third are only brokers.
+node_count=3
 
 # A closed terminal sends SIGHUP twice, and the second one would end the clean-up.
 ignore_signals() { trap '' INT TERM HUP; }
@@ -37,14 +39,17 @@ address() { # NODE OFFSET
 }
 
 write_settings() { # NODE SETTING...
+  local roles=broker listeners
+  listeners=PLAINTEXT://$(address "$1" 2)
+  (($1 > 3)) || roles+=,controller listeners+=,CONTROLLER://$(address "$1" 3)
   cat > "$work/node-$1.properties" <<END
 node.id=$1
 cluster.id=${work##*.}
 log.dirs=$work/node-$1
-process.roles=broker,controller
+process.roles=$roles
 controller.listener.names=CONTROLLER
 controller.quorum.voters=1@$(address 1 3),2@$(address 2 3),3@$(address 3 3)
-listeners=PLAINTEXT://$(address "$1" 2),CONTROLLER://$(address "$1" 3)
+listeners=$listeners
 default.replication.factor=3
 min.insync.replicas=2
 weir.http.address=$(address "$1" 4)
@@ -55,31 +60,37 @@ END
   printf '%s\n' "${@:2}" >> "$work/node-$1.properties"
 }
 
-# As under systemd, a node that fails starts again.
+# As under systemd, a node that fails starts again, unless the file node-ID.off exists.
 keep_running() { # NODE
   while true; do
     ${node_wrapper:+"$node_wrapper" "$work/node-$1"} "$WEIR" server --config "$work/node-$1.properties" &
     echo $! > "$work/node-$1.pid"
     wait $! || true
     sleep 20
+    while [ -e "$work/node-$1.off" ]; do sleep 1; done
   done
 }
 
-# Starts three nodes, and exports the variables with which Weir's and AWS's clients find them.
-start_cluster() {
-  local id name offset place
+prepare_environment() {
+  local name
   [ -x "$WEIR" ] || { echo "$WEIR is missing; run make build" >&2; exit 1; }
   # A variable such as WEIR_LOG_DIRS would override the nodes' files, and point them to the user's own data.
   for name in "${!WEIR_@}"; do
     [[ $name == WEIR_CACHE || $name == WEIR_LOG ]] || export -n "${name?}"
   done
   unset "${!AWS_@}"
+}
+
+# Starts the nodes, and exports the variables with which Weir's and AWS's clients find them.
+start_cluster() {
+  local id offset place
+  prepare_environment
   WEIR_BOOTSTRAP=$(address 1 2),$(address 2 2),$(address 3 2)
   WEIR_SCHEMA_REGISTRY=http://$(address 1 5),http://$(address 2 5)
   AWS_ENDPOINT_URL=http://$(address 1 6)
   export WEIR_BOOTSTRAP WEIR_SCHEMA_REGISTRY AWS_ENDPOINT_URL AWS_DEFAULT_REGION=us-east-1 AWS_CONFIG_FILE=/dev/null
   export AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true no_proxy=127.0.0.1
-  for id in 1 2 3; do
+  for id in $(seq "$node_count"); do
     for offset in 2 3 4 5 6; do
       place=$(address "$id" "$offset")
       ! (: < "/dev/tcp/${place/://}") 2> /dev/null || { echo "$place is in use; set WEIR_PORT to another port" >&2; exit 1; }
@@ -88,9 +99,36 @@ start_cluster() {
     in_background "node-$id" keep_running "$id"
   done
   mkdir "$work/lake"
-  for id in 1 2 3; do
+  for id in $(seq "$node_count"); do
     weir broker wait "$id" --timeout 60 > /dev/null || { tail "$work/node-$id.log" >&2; exit 1; }
   done
+}
+
+# Ends the script unless it has no argument, --stay or --only-install.
+check_arguments() {
+  [[ $* =~ ^(--stay|--only-install)?$ ]] || { echo "usage: $0 [--stay | --only-install]" >&2; exit 2; }
+}
+
+# Prints the command that connects another terminal to this cluster.
+print_connection() {
+  local name exported=(WEIR_{BOOTSTRAP,COMMAND_CONFIG,PROFILE,SCHEMA_REGISTRY} POSTGRES_URL OPENSEARCH_URL)
+  {
+    echo "unset ${exported[*]} \$(env | grep -o '^AWS_[A-Z0-9_]*')"
+    for name in "${exported[@]}" "${!AWS_@}" no_proxy; do
+      if printenv "$name" > /dev/null; then printf 'export %s=%q\n' "$name" "${!name}"; fi
+    done
+    printf 'export PATH=%q EXAMPLE=%q\n' "${WEIR%/*}:$PATH" "$work"
+  } > "$work/environment"
+  printf '  . %q\n' "$work/environment"
+}
+
+# With --stay, keeps everything running until Ctrl-C.
+stay_if() { # ARGUMENT [CONSOLE]
+  [ "$1" = --stay ] || return 0
+  printf '\nThe console: %s\nREADME.md has commands to try. First run this in another terminal:\n\n' "${2:-http://$(address 2 4)/}"
+  print_connection
+  printf '\nCtrl-C stops everything and deletes the data.\n'
+  wait
 }
 
 # Installs requirements.txt of the current directory once, and puts that Python into the PATH.

@@ -3,6 +3,7 @@
 #
 #   tests/runtimes.sh install            installs what is missing, and continues if a step fails
 #   tests/runtimes.sh install-kafka      installs only Java, Maven and Apache Kafka
+#   tests/runtimes.sh install-s3         installs only MinIO
 #   tests/runtimes.sh have NAME          exit 0 if NAME (kcat, kafka, a client) can be used
 #   tests/runtimes.sh client NAME ARG... runs tests/clients' scenario: java, java-rolling, librdkafka, aiokafka, franz-go, kafkajs;
 #                                        with -access behind its name a client only logs in, by each mechanism
@@ -261,6 +262,7 @@ npm_install() {
 fetch_python_clients() {
   pip_install "$here/clients/python/requirements.txt" "$clients/python" "the clients of Python: confluent-kafka, aiokafka"
   pip_install "$serializers/requirements.txt" "$clients/serializers-python" "Confluent's serializers for Python"
+  pip_install "$here/clients/manual/requirements.txt" "$clients/manual" "the Python packages that the manual uses"
 }
 
 fetch_javascript_clients() {
@@ -424,6 +426,7 @@ kafka_node() {
 case ${1:-} in
   install) install_all ;;
   install-kafka) install_kafka ;;
+  install-s3) fetch_minio; minio_path >/dev/null ;;
   have)
     case ${2:-} in
       kcat | strace | valgrind) command -v "$2" >/dev/null ;;
@@ -435,7 +438,7 @@ case ${1:-} in
       librdkafka | aiokafka) [ -e "$clients/python/.done" ] ;;
       franz-go | sarama) [ -e "$clients/go/.done" ] ;;
       kafkajs) [ -e "$clients/javascript/.done" ] ;;
-      serializers-*) [ -e "$clients/$2/.done" ] ;;
+      serializers-* | manual) [ -e "$clients/$2/.done" ] ;;
       handlers) has_handlers ;;
       avro) command -v javac >/dev/null && [ -e "$avro_jars/.done" ] ;;
       *) exit 2 ;;
@@ -458,5 +461,5 @@ case ${1:-} in
   s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,25p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,26p' "$0" >&2; exit 2 ;;
 esac

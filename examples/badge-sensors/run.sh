@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Runs the example and checks its result. See README.md. With --only-install, it only installs the packages.
+# With --stay, the cluster runs until Ctrl-C.
 set -euo pipefail
 # shellcheck source=examples/cluster.sh
 . "$(dirname "$0")/../cluster.sh"
 # shellcheck source=examples/servers.sh
 . "$(dirname "$0")/../servers.sh"
+check_arguments "$@"
 cd "$(dirname "$0")"
 use_python
 software postgres > /dev/null
@@ -55,3 +57,4 @@ start_postgres
 mv "$GATE_LOG" "$GATE_LOG.2"
 python gates.py >> "$work/readings.json"
 check PostgreSQL OpenSearch Parquet
+stay_if "${1:-}"

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Runs the example and checks its result. See README.md. With --only-install, it only installs the packages.
+# With --stay, the cluster runs until Ctrl-C.
 set -euo pipefail
 # shellcheck source=examples/cluster.sh
 . "$(dirname "$0")/../cluster.sh"
 # shellcheck source=examples/servers.sh
 . "$(dirname "$0")/../servers.sh"
+check_arguments "$@"
 cd "$(dirname "$0")"
 use_python
 ../../tests/runtimes.sh install-kafka
@@ -52,7 +54,7 @@ echo "2. A function computes prices, and deliveries fill PostgreSQL and Iceberg.
 MODEL_URL=http://$(address 0 4)
 export MODEL_URL
 in_background model python model.py "${MODEL_URL##*:}"
-in_background function weir function run reprice --topic shop.public.demand --from earliest --output prices \
+in_background function weir function run reprice --topic shop.public.demand --from earliest --output-topic prices \
   -- python -m awslambdaric handler.reprice
 weir delivery create prices --topic prices --from earliest --interval 1s \
   --to "postgres://$PGHOST:$PGPORT/$PGDATABASE" --set "user=$PGUSER" --set table=prices
@@ -66,3 +68,4 @@ weir produce clicks --encode < "$work/clicks.json"
 SPARK_JARS=$spark_jars spark CountClicks.java "$WEIR_BOOTSTRAP" "http://$(address 1 5)" \
   "jdbc:postgresql://$PGHOST:$PGPORT/$PGDATABASE?user=$PGUSER"
 retry_for 30 python check.py "$work/clicks.json" "$work/lake/demand"
+stay_if "${1:-}"

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
 # Runs the example and checks its result. See README.md. With --only-install, it only installs the packages.
+# With --stay, the cluster runs until Ctrl-C.
 set -euo pipefail
 # shellcheck source=examples/cluster.sh
 . "$(dirname "$0")/../cluster.sh"
+check_arguments "$@"
 cd "$(dirname "$0")"
 use_python
 [ "${1:-}" != --only-install ] || exit 0
@@ -15,3 +17,4 @@ in_background function weir function run add-bandwidths --topic signups --from e
 
 python put_signups.py > "$work/signups.json"
 python read_offers.py < "$work/signups.json" || { tail "$work/function.log" >&2; exit 1; }
+stay_if "${1:-}"

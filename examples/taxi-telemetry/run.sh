@@ -6,6 +6,7 @@ set -euo pipefail
 . "$(dirname "$0")/../cluster.sh"
 # shellcheck source=examples/servers.sh
 . "$(dirname "$0")/../servers.sh"
+check_arguments "$@"
 cd "$(dirname "$0")"
 use_python
 ../../tests/runtimes.sh install-kafka
@@ -85,4 +86,4 @@ if [ -n "$node_wrapper" ]; then
   weir storage autoscaling --history
 fi
 retry_for 20 python check.py "$work"
-[ "${1:-}" != --stay ] || wait
+stay_if "${1:-}"

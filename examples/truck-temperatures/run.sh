@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Runs the example and checks its result. See README.md. With --only-install, it only installs the packages.
+# With --stay, the cluster runs until Ctrl-C.
 set -euo pipefail
 # shellcheck source=examples/cluster.sh
 . "$(dirname "$0")/../cluster.sh"
 # shellcheck source=examples/servers.sh
 . "$(dirname "$0")/../servers.sh"
+check_arguments "$@"
 cd "$(dirname "$0")"
 use_python
 duckdb_python=$(software duckdb)
@@ -58,3 +60,4 @@ javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -proc:none -cp "$jars/beam/*"
 in_background beam "${java[@]}" -cp "$work/classes:$jars/beam/*" BeamDeviations "$(wc -l < "$work/readings.json")" "$work/beam.json"
 wait_until beam test -e "$work/beam.json"
 "$duckdb_python" check.py "$work" || { tail "$work"/{bridge,flink,function}.log >&2; exit 1; }
+stay_if "${1:-}"

@@ -26,6 +26,6 @@ pub use lifecycle::serve;
 pub use plan::Plan;
 pub use services::aws_apis;
 pub use services::cluster_balancer;
-pub use services::deliveries::attach_dispatcher;
 pub use services::deliveries::process::{WorkerOptions, run_delivery_worker};
+pub use services::deliveries::{attach_dispatcher, local_destinations};
 pub use services::schema_registry::registry_of;

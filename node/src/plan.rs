@@ -7,6 +7,7 @@ use broker::{BrokerConfig, HttpConfig};
 use controller::ControllerConfig;
 use protocol::ClusterId;
 use protocol::config::{self, Configs, EndpointError, SecurityProtocol, SecurityProtocols, parse_listeners};
+use tokio::sync::oneshot;
 
 use self::controller_config::controller_config;
 use self::quorum::Quorum;
@@ -145,6 +146,13 @@ impl Plan {
     /// Why the node cannot start before `weir storage format` has run.
     pub fn obstacle(&self) -> Option<&str> {
         self.first_start.as_ref()?.obstacle.as_deref()
+    }
+
+    /// Receives a value when the broker and its services accept requests.
+    pub fn readiness(&mut self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.services.ready = Some(sender);
+        receiver
     }
 
     pub fn node_id(&self) -> i32 {

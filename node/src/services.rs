@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker::Broker;
 use console::ConsoleConfig;
 use controller::Controller;
 use host::Host;
 use operations::{BrokerServer, HttpPort};
 use protocol::config::Configs;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::NodeError;
 use crate::settings::Settings;
@@ -30,6 +31,8 @@ pub(crate) struct Services {
     /// `weir server --dev` has chosen the address of the registry.
     has_dev_registry: bool,
     has_dev_aws: bool,
+    /// See `Plan::readiness`.
+    pub(crate) ready: Option<oneshot::Sender<()>>,
 }
 
 impl Services {
@@ -46,6 +49,7 @@ impl Services {
             console: ConsoleConfig::of(server, properties).map_err(NodeError::Setting)?,
             has_dev_registry,
             has_dev_aws,
+            ready: None,
         })
     }
 
@@ -67,7 +71,15 @@ impl Services {
         if let Some(config) = self.console {
             web_console::serve_on_broker(host, config, broker, registry);
         }
-        aws_apis::serve(broker, store, self.has_dev_aws).await
+        aws_apis::serve(broker, store, self.has_dev_aws).await?;
+        if let Some(ready) = self.ready {
+            let broker = Arc::<Broker>::clone(broker);
+            host.spawn("readiness", async move {
+                broker.ready().await;
+                let _ = ready.send(());
+            });
+        }
+        Ok(())
     }
 
     /// For a controller without a broker. `port` is that of `weir.http.address`.

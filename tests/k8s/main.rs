@@ -132,5 +132,5 @@ fn image() -> String {
     let mut package = std::process::Command::new(root().join("tools/package/package.sh"));
     package.arg(&out);
     let output = runtimes::run(package, b"");
-    output.lines().last().unwrap().to_owned()
+    output.lines().find(|file| file.ends_with(".oci.tar")).unwrap().to_owned()
 }

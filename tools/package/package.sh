@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What people install: a tarball, a Debian package, the Helm chart and a container image, made of target/release/weir.
+# What people install: a tarball, a Debian package, a wheel, the Helm chart and two container images, made of target/release/weir.
 #
 #   tools/package/package.sh [OUT]      writes them into OUT, target/package by default
 #
@@ -71,6 +71,11 @@ chart() {
   echo "$file"
 }
 
+wheel() {
+  install -D --strip "$binary" "$work/wheel/weir"
+  python3 wheel/build.py "$work/wheel/weir" "$version" "manylinux_$(libc_version | cut -d. -f1,2 | tr . _)_$(uname -m)" "$out"
+}
+
 digest() { sha256sum "$1" | cut -d' ' -f1; }
 
 # blob DIR FILE: puts a file where an image keeps it, and prints what names it.
@@ -82,12 +87,47 @@ blob() {
   printf '"digest":"sha256:%s","size":%d' "$hash" "$(stat -c %s "$2")"
 }
 
+# add_libraries LAYER PROGRAM
+add_libraries() {
+  local library
+  for library in $(ldd "$2" | grep -oE '/[^ ]+'); do install -D "$library" "$1$library"; done
+}
+
+# pack_layer NAME PATH: compresses the directory NAME. The image's user owns PATH, which is in the directory NAME-owned.
+pack_layer() {
+  pack "$work/$1" > "$work/$1.tar"
+  tar -C "$work/$1-owned" --sort=name --format=posix --pax-option=delete=atime,delete=ctime --mtime="@$SOURCE_DATE_EPOCH" \
+    --owner=65532 --group=65532 --numeric-owner -rf "$work/$1.tar" "$2"
+  gzip -nk "$work/$1.tar"
+}
+
+# write_image NAME TAG FILE CONFIG LAYER...: CONFIG has the JSON fields in which the images differ.
+write_image() {
+  local oci=$work/oci-$1 name ids='' layers='' config manifest
+  for name in "${@:5}"; do
+    ids+=,\"sha256:$(digest "$work/$name.tar")\"
+    layers+=",{\"mediaType\":\"application/vnd.oci.image.layer.v1.tar+gzip\",$(blob "$oci" "$work/$name.tar.gz")}"
+  done
+  printf '{"architecture":"%s","os":"linux","config":{"User":"65532:65532",%s,
+"Env":["PATH=/usr/bin","WEIR_LOG_DIRS=/var/lib/weir","WEIR_CONTAINER=true"],"StopSignal":"SIGTERM"},
+"rootfs":{"type":"layers","diff_ids":[%s]}}' "$debian_arch" "$4" "${ids#,}" > "$work/config.json"
+  config=$(blob "$oci" "$work/config.json")
+  printf '{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",
+"config":{"mediaType":"application/vnd.oci.image.config.v1+json",%s},"layers":[%s]}' "$config" "${layers#,}" > "$work/manifest.json"
+  manifest=$(blob "$oci" "$work/manifest.json")
+  printf '{"schemaVersion":2,"manifests":[{"mediaType":"application/vnd.oci.image.manifest.v1+json",%s,
+"annotations":{"org.opencontainers.image.ref.name":"%s","io.containerd.image.name":"localhost/%s:%s"}}]}' "$manifest" "$2" "$1" "$2" > "$oci/index.json"
+  echo '{"imageLayoutVersion":"1.0.0"}' > "$oci/oci-layout"
+  pack "$oci" > "$3"
+  echo "$3"
+}
+
 # Published ports reach a container at its own address, so the image listens there; it sends clients to localhost, as Kafka's image does.
 # An image that holds the command and the libraries that it is linked with, and nothing else: no shell, no package manager.
 image() {
-  local layer=$work/layer oci=$work/oci file=$out/weir-$version-$debian_arch.oci.tar library config manifest
+  local layer=$work/layer
   install -D --strip "$binary" "$layer/usr/bin/weir"
-  for library in $(ldd "$binary" | grep -oE '/[^ ]+'); do install -D "$library" "$layer$library"; done
+  add_libraries "$layer" "$binary"
   mkdir -p -m 1777 "$layer/tmp"
   mkdir -p "$layer/etc"
   echo 'weir:x:65532:65532::/var/lib/weir:/usr/sbin/nologin' > "$layer/etc/passwd"
@@ -97,29 +137,39 @@ image() {
   mkdir -p "$layer/etc/ssl/certs"
   cat /usr/share/ca-certificates/mozilla/*.crt > "$layer/etc/ssl/certs/ca-certificates.crt" ||
     { echo "the image needs root certificates: install the package ca-certificates" >&2; exit 1; }
-  pack "$layer" > "$work/layer.tar"
   # A volume that is mounted here gets its owner.
-  mkdir -p "$work/data/var/lib/weir"
-  tar -C "$work/data" --format=posix --pax-option=delete=atime,delete=ctime --mtime="@$SOURCE_DATE_EPOCH" \
-    --owner=65532 --group=65532 --numeric-owner -rf "$work/layer.tar" ./var/lib/weir
-  gzip -n < "$work/layer.tar" > "$work/layer.tar.gz"
+  mkdir -p "$layer-owned/var/lib/weir"
+  pack_layer layer ./var/lib/weir
+  write_image weir "$version" "$out/weir-$version-$debian_arch.oci.tar" '"Entrypoint":["/usr/bin/weir"],"Cmd":["server"],
+"WorkingDir":"/","ExposedPorts":{"9092/tcp":{},"9644/tcp":{}},"Volumes":{"/var/lib/weir":{}}' layer
+}
 
-  printf '{"architecture":"%s","os":"linux","config":{"User":"65532:65532","Entrypoint":["/usr/bin/weir"],"Cmd":["server"],"WorkingDir":"/",
-"Env":["PATH=/usr/bin","WEIR_LOG_DIRS=/var/lib/weir","WEIR_CONTAINER=true"],"ExposedPorts":{"9092/tcp":{},"9644/tcp":{}},"Volumes":{"/var/lib/weir":{}},"StopSignal":"SIGTERM"},
-"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' "$debian_arch" "$(digest "$work/layer.tar")" > "$work/config.json"
-  config=$(blob "$oci" "$work/config.json")
-  printf '{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",
-"config":{"mediaType":"application/vnd.oci.image.config.v1+json",%s},
-"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar+gzip",%s}]}' "$config" "$(blob "$oci" "$work/layer.tar.gz")" > "$work/manifest.json"
-  manifest=$(blob "$oci" "$work/manifest.json")
-  printf '{"schemaVersion":2,"manifests":[{"mediaType":"application/vnd.oci.image.manifest.v1+json",%s,
-"annotations":{"org.opencontainers.image.ref.name":"%s","io.containerd.image.name":"localhost/weir:%s"}}]}' "$manifest" "$version" "$version" > "$oci/index.json"
-  echo '{"imageLayoutVersion":"1.0.0"}' > "$oci/oci-layout"
-  pack "$oci" > "$file"
-  echo "$file"
+# Adds what the Kafka modules of Testcontainers run. Some set only the command, so the image has no entry point. They
+# compare the tag with Confluent's versions.
+testcontainers_image() {
+  local layer=$work/scripts name
+  for name in bash cat cut grep hostname sed sleep; do
+    install -D "$(type -P "$name")" "$layer/usr/bin/$name"
+    add_libraries "$layer" "$layer/usr/bin/$name"
+  done
+  for name in /usr/share/doc/{bash,coreutils,grep,hostname,sed}/copyright /usr/share/common-licenses/GPL-{2,3}; do
+    [ ! -e "$name" ] || install -D -m 644 "$name" "$layer$name"
+  done
+  install -t "$layer/usr/bin" testcontainers/usr/bin/*
+  install -D -t "$layer-owned/etc/confluent/docker" testcontainers/etc/confluent/docker/*
+  install -d "$layer"/{etc/kafka/docker,etc/kafka/secrets,usr/sbin}
+  ln -s usr/bin "$layer/bin"
+  # Dash would drop variables whose name has a dash, such as those of SCRAM-SHA-512.
+  ln -s bash "$layer/usr/bin/sh"
+  ln -s ../../confluent/docker/run "$layer/etc/kafka/docker/run"
+  pack_layer scripts ./etc/confluent
+  write_image weir-testcontainers 8.0.0 "$out/testcontainers-weir-$version-$debian_arch.tar" \
+    '"Cmd":["/etc/kafka/docker/run"],"WorkingDir":"/tmp","ExposedPorts":{"9092/tcp":{}}' layer scripts
 }
 
 tarball
 chart
 if command -v dpkg-deb > /dev/null; then debian; else echo "package: no dpkg-deb here, so no Debian package" >&2; fi
+if command -v python3 > /dev/null; then wheel; else echo "package: no python3 here, so no wheel" >&2; fi
 image
+testcontainers_image

@@ -93,7 +93,7 @@ pub struct Cli {
 pub enum Command {
     /// Run a broker, a controller or both
     #[command(mut_arg("check", |check| check.alias("dry-run")))]
-    Server(ServerArgs),
+    Server(ServerCommand),
     /// Manage topics and their records
     Topic(TopicArgs),
     /// List partitions, elect leaders and reassign replicas
@@ -176,6 +176,16 @@ impl Command {
             Command::Server(_) | Command::Security(_) | Command::Completions { .. } => return None,
         })
     }
+}
+
+#[derive(Debug, Args)]
+pub struct ServerCommand {
+    #[command(flatten)]
+    pub server: ServerArgs,
+    /// Run a node for one test, with all services on free ports and a temporary directory. Print its addresses as
+    /// JSON, and remove its data when standard input closes or a signal arrives
+    #[arg(long, conflicts_with_all = ["config", "dev", "check"])]
+    pub ephemeral: bool,
 }
 
 #[derive(Debug, Args)]

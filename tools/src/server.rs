@@ -4,23 +4,32 @@
 
 use std::time::Duration;
 
+use host::Host;
+use host::real::Runtime;
 use node::Plan;
 use node::settings::Settings;
+use wire::BoxFuture;
 
-use crate::cli::ServerArgs;
+use crate::cli::{ServerArgs, ServerCommand};
 
 pub(crate) use log::log_to_stderr;
 use log::write_note;
 
+mod ephemeral;
 mod log;
 
 /// Runs the server until a signal or a failure.
-pub fn run(args: &ServerArgs) -> Result<(), String> {
-    let settings = read_settings(args)?;
+pub fn run(command: &ServerCommand) -> Result<(), String> {
+    let args = &command.server;
+    let settings =
+        if command.ephemeral { ephemeral::read_settings(&args.set)? } else { read_settings(args)? };
     if !args.check {
         log::select_format(&settings);
     }
-    let ended = prepare(&settings).and_then(|plan| run_plan(args, plan));
+    let ended = match command.ephemeral {
+        true => ephemeral::run(settings),
+        false => prepare(&settings).and_then(|plan| run_plan(args, plan)),
+    };
     if let Err(why) = &ended
         && log::is_json()
     {
@@ -55,10 +64,9 @@ fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), String> {
     if let Some(why) = plan.obstacle() {
         return Err(why.to_owned());
     }
-    let runtime = host::real::Runtime::new().map_err(|e| format!("cannot start the async runtime: {e}"))?;
     if args.check {
         let mut notes = Vec::new();
-        let checked = runtime
+        let checked = start_runtime()?
             .block_on(async { plan.check(&host::real::host(), args.files_may_be_missing, &mut notes).await });
         notes.iter().for_each(|note| write_note(note));
         return checked
@@ -66,13 +74,23 @@ fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), String> {
             .map_err(|error| error.to_string());
     }
     log_to_stderr();
+    run_node(move |host| {
+        Box::pin(async move { node::serve(host, plan).await.map_err(|error| error.to_string()) })
+    })
+}
+
+fn start_runtime() -> Result<Runtime, String> {
+    Runtime::new().map_err(|error| format!("cannot start the async runtime: {error}"))
+}
+
+fn run_node(serve: impl FnOnce(Host) -> BoxFuture<'static, Result<(), String>>) -> Result<(), String> {
+    let runtime = start_runtime()?;
     host::real::raise_open_files();
     let ended = runtime.block_on(async {
         let host = runtime.host_of_process();
         // Run as a host task, so that components can look up their host.
-        let inner = host.clone();
-        host.spawn("server", async move { node::serve(inner, plan).await }).await
+        host.spawn("server", serve(host.clone())).await
     });
     runtime.shut_down(Duration::from_secs(2));
-    ended.map_err(|_| "the server's task panicked")?.map_err(|error| error.to_string())
+    ended.map_err(|_| "the server's task panicked")?
 }

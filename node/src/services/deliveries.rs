@@ -1,5 +1,6 @@
 //! Gives a broker its dispatcher of deliveries, and a worker unless deliveries run only in separate processes.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,11 +28,15 @@ const WATCH_TIME: Duration = Duration::from_secs(86_400);
 
 /// What `weir server --dev` allows: servers on loopback, and `deliveries` in the working directory.
 pub(crate) fn dev_destinations() -> String {
+    local_destinations(&std::path::absolute(DEV_DIR).unwrap_or_default())
+}
+
+/// The allowed destinations for servers on loopback and the directory with this absolute path.
+pub fn local_destinations(path: &Path) -> String {
     let encode = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/-_.~".contains(byte) {
         true => char::from(*byte).to_string(),
         false => format!("%{byte:02X}"),
     };
-    let path = std::path::absolute(DEV_DIR).unwrap_or_default();
     let directory =
         format!("file://{}", path.as_os_str().as_encoded_bytes().iter().map(encode).collect::<String>());
     match AllowedDestinations::parse(&[&directory]) {

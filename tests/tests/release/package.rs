@@ -1,11 +1,14 @@
-//! Tests outside the checkout that the tarball, the Debian package and the container image each serve a client.
+//! Tests outside the checkout that each package and each container image serves a client.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
-use tests::process::{free_port, root, weir_binary};
+use tests::process::{free_port, root, runtimes, weir_binary};
 use tests::wait::WAIT;
+
+use crate::tutorial::page;
+use crate::tutorial::shell::Shell;
 
 const IMAGE_BYTES_MAX: u64 = 40_000_000;
 
@@ -15,7 +18,7 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The files that the script has made, by the end of their names.
+/// The files that the script has made, by a part of their names.
 struct Packages {
     dir: tempfile::TempDir,
 }
@@ -28,10 +31,11 @@ impl Packages {
         Packages { dir }
     }
 
-    fn file(&self, end: &str) -> PathBuf {
+    fn file(&self, part: &str) -> PathBuf {
         let all = std::fs::read_dir(self.dir.path()).unwrap().map(|entry| entry.unwrap().path());
-        let mut found = all.filter(|path| path.to_str().is_some_and(|path| path.ends_with(end)));
-        found.next().unwrap_or_else(|| panic!("no {end} was made"))
+        let mut found =
+            all.filter(|path| path.is_file() && path.file_name().unwrap().to_string_lossy().contains(part));
+        found.next().unwrap_or_else(|| panic!("no {part} was made"))
     }
 
     fn empty_dir(&self, name: &str) -> PathBuf {
@@ -79,7 +83,7 @@ fn serves(name: &str, installed: impl Fn() -> Command, data: &Path) {
     });
     let mut produce = client();
     produce.args(["produce", "t"]);
-    let output = tests::process::runtimes::run(produce, b"hello\n");
+    let output = runtimes::run(produce, b"hello\n");
     let read = weir(&["consume", "t", "--from", "earliest", "-e"]);
     assert_eq!(String::from_utf8_lossy(&read.stdout), "hello\n", "{name}: {output}");
 }
@@ -110,18 +114,67 @@ fn each_package_serves_a_client_away_from_the_checkout() {
         || Command::new(dir.join("usr/bin/weir")),
         &packages.empty_dir("debian-data"),
     );
+    wheel_runs_tests(&packages);
+    image_serves_testcontainers(&packages);
     image_serves(&packages);
     let chart = run(Command::new("tar").arg("-tzf").arg(packages.file("-chart.tgz")));
     // Helm looks for it by this name.
     assert!(chart.lines().any(|name| name == "weir/Chart.yaml"), "{chart}");
+    assert!(std::fs::metadata(packages.file(".oci.tar")).unwrap().len() < IMAGE_BYTES_MAX);
 }
 
-/// As a container has it: another root, a user who may write to the volume alone.
-fn image_serves(packages: &Packages) {
-    let image = packages.file(".oci.tar");
-    assert!(std::fs::metadata(&image).unwrap().len() < IMAGE_BYTES_MAX);
-    let (dir, files) = (packages.empty_dir("image"), packages.empty_dir("image-root"));
-    run(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&dir));
+/// Installs the wheel into a new environment, which takes the other packages from that of the manual.
+fn wheel_runs_tests(packages: &Packages) {
+    let Some(mut shell) = Shell::with_python() else { return };
+    let example = page::blocks("testing.md").into_iter().find(|block| block.language == "python").unwrap();
+    std::fs::write(shell.dir().join("test_example.py"), example.text).unwrap();
+    let output = shell.run(&format!(
+        r#"python -m venv --without-pip venv
+        export PYTHONPATH=$(python -c 'import site; print(site.getsitepackages()[0])')
+        venv/bin/python -m pip install --quiet --no-index '{}'
+        cp "$REPOSITORY/tests/tests/release/package/test_fixture.py" .
+        PATH=/missing venv/bin/python -m pytest --quiet test_*.py"#,
+        packages.file(".whl").display()
+    ));
+    assert!(output.contains("7 passed"), "{output}");
+}
+
+fn image_serves_testcontainers(packages: &Packages) {
+    let (config, files) = unpack_image(packages, "testcontainers-weir-");
+    let config = &config["config"];
+    assert!(config["Entrypoint"].is_null(), "{config}");
+    if !can_run_images() || !runtimes::have("kcat") || Shell::start().is_none() {
+        return;
+    }
+    let start = |module: &str| {
+        let mut command = Command::new(root().join("tests/tests/release/package/testcontainers.sh"));
+        let values =
+            [&config["User"], &config["WorkingDir"]].into_iter().chain(config["Env"].as_array().unwrap());
+        command.arg(module).arg(&files).args(values.map(|value| value.as_str().unwrap()));
+        runtimes::output(command, b"")
+    };
+    for module in "java-apache java-confluent java-zookeeper python python-kraft go node node-sasl".split(' ')
+    {
+        let output = start(module);
+        assert!(output.code == 0 && output.out == "hello\n", "{module}: {output:?}");
+    }
+    let failure = start("wrong-setting").err;
+    assert!(failure.contains("KAFKA_NUM_PARTITIONS") && !failure.contains("Weir is ready"), "{failure}");
+}
+
+fn can_run_images() -> bool {
+    let is_root = run(Command::new("id").arg("-u")).trim() == "0";
+    if !is_root {
+        println!("SKIPPED: the image is not run: only root changes the root directory");
+    }
+    is_root
+}
+
+/// Returns the configuration and the root directory of an image.
+fn unpack_image(packages: &Packages, name: &str) -> (Value, PathBuf) {
+    let (dir, files) =
+        (packages.empty_dir(&format!("{name}blobs")), packages.empty_dir(&format!("{name}root")));
+    run(Command::new("tar").arg("-xf").arg(packages.file(name)).arg("-C").arg(&dir));
     let json = |path: &Path| -> Value { serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap() };
     // Whatever is named is there under its own hash.
     let blob = |named: &Value| -> PathBuf {
@@ -133,6 +186,17 @@ fn image_serves(packages: &Packages) {
     };
     let manifest = json(&blob(&json(&dir.join("index.json"))["manifests"][0]));
     let config = json(&blob(&manifest["config"]));
+    for (at, layer) in manifest["layers"].as_array().unwrap().iter().map(blob).enumerate() {
+        let hash = run(Command::new("sh").args(["-c", r#"gunzip < "$0" | sha256sum"#]).arg(&layer));
+        assert_eq!(config["rootfs"]["diff_ids"][at], format!("sha256:{}", &hash[..64]));
+        run(Command::new("tar").arg("-xzpf").arg(&layer).arg("-C").arg(&files));
+    }
+    (config, files)
+}
+
+/// As a container has it: another root, a user who may write to the volume alone.
+fn image_serves(packages: &Packages) {
+    let (config, files) = unpack_image(packages, ".oci.tar");
     assert_eq!(
         (&config["config"]["User"], &config["config"]["Entrypoint"][0]),
         (&"65532:65532".into(), &"/usr/bin/weir".into())
@@ -140,10 +204,9 @@ fn image_serves(packages: &Packages) {
     // Published ports reach it: node/src/settings/container.rs.
     let variables = config["config"]["Env"].as_array().unwrap();
     assert!(variables.contains(&"WEIR_CONTAINER=true".into()), "{variables:?}");
-    if run(Command::new("id").arg("-u")).trim() != "0" {
-        return println!("the image is not run: only root changes the root directory");
+    if !can_run_images() {
+        return;
     }
-    run(Command::new("tar").args(["-xzpf"]).arg(blob(&manifest["layers"][0])).arg("-C").arg(&files));
     assert!(
         std::fs::read_to_string(files.join("etc/ssl/certs/ca-certificates.crt")).unwrap().len() > 100_000
     );

@@ -1,9 +1,10 @@
-//! Runs the commands, the Compose file and the client examples of `docs/start`.
+//! Runs the commands, the Compose file and the client examples of `docs/start`, and the first steps of the guides.
 
 mod clients;
 mod containers;
-mod page;
-mod shell;
+mod first_steps;
+pub(crate) mod page;
+pub(crate) mod shell;
 
 use shell::Shell;
 
@@ -16,4 +17,11 @@ fn the_commands_of_the_tutorial_print_what_it_shows() {
         shell.check(step);
     }
     assert!(!shell.dir().join("weir-tutorial").exists(), "the last step removes the directory");
+}
+
+#[test]
+fn the_second_tutorial_leads_from_a_schema_to_a_table() {
+    let Some(mut shell) = Shell::with_python() else { return };
+    page::steps("pipeline.md").iter().for_each(|step| shell.check(step));
+    assert!(!shell.dir().join("weir-pipeline").exists(), "the last step removes the directory");
 }

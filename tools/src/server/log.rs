@@ -35,8 +35,17 @@ pub(super) fn is_json() -> bool {
 
 /// `WEIR_LOG` filters as `RUST_LOG` does elsewhere; the default is info.
 pub(crate) fn log_to_stderr() {
+    install(DEFAULT_FILTER);
+}
+
+/// Like `log_to_stderr`, but the default is warn.
+pub(super) fn log_warnings_to_stderr() {
+    install(&DEFAULT_FILTER.replacen("info", "warn", 1));
+}
+
+fn install(default_filter: &str) {
     let initial = std::env::var("WEIR_LOG").ok().filter(|text| EnvFilter::try_new(text).is_ok());
-    let initial = initial.as_deref().unwrap_or(DEFAULT_FILTER);
+    let initial = initial.as_deref().unwrap_or(default_filter);
     let has_colours = std::io::stderr().is_terminal();
     let (subscriber, set_filter) = subscriber(initial, is_json(), has_colours, std::io::stderr);
     // A second server in one process keeps the first one's log.

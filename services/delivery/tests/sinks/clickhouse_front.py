@@ -1,6 +1,6 @@
 """ClickHouse's HTTP interface, as far as deliveries use it, before the real engine. Prints its port.
 
-Usage: python clickhouse_front.py DIRECTORY. Errors arrive with the status 200, as a server's late errors do.
+Usage: python clickhouse_front.py DIRECTORY [PORT]. Errors arrive with the status 200, as a server's late errors do.
 """
 
 import gzip
@@ -40,6 +40,6 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-server = HTTPServer(("127.0.0.1", 0), Handler)
+server = HTTPServer(("127.0.0.1", int(sys.argv[2]) if sys.argv[2:] else 0), Handler)
 print(server.server_port, flush=True)
 server.serve_forever()

@@ -82,3 +82,20 @@ fn each_client_example_reads_its_record_from_a_secured_node() {
     }
     shell.check(clean_up);
 }
+
+#[test]
+fn java_go_and_node_start_an_ephemeral_node() {
+    let Some(mut shell) = Shell::start() else { return };
+    let blocks = page::blocks("testing.md");
+    shell.run("runtimes=$REPOSITORY/tests/runtimes.sh");
+    for example in EXAMPLES.iter().filter(|it| it.language != "python" && runtimes::have(it.client)) {
+        let block = blocks.iter().find(|block| block.language == example.language).unwrap();
+        std::fs::write(shell.dir().join(example.file), &block.text).unwrap();
+        if example.language == "go" {
+            build_go(shell.dir());
+        }
+        let address: std::net::SocketAddr = shell.run(example.command).trim().parse().unwrap();
+        assert!(address.ip().is_loopback());
+        shell.run("test -z \"$(pgrep -x weir)\"");
+    }
+}

@@ -99,6 +99,21 @@ fn the_variables_of_docker_run_start_a_node_with_a_console() {
 }
 
 #[test]
+fn the_variables_for_services_open_the_registry_and_allow_a_directory() {
+    let Some(mut shell) = Shell::start() else { return };
+    let steps = page::section("containers.md", "Add the registry, the AWS APIs and deliveries").unwrap();
+    let local =
+        |commands: &str| commands.replace("/tmp/lake", "$SESSION/lake").replace("docker exec weir ", "");
+    let run = local(&steps[0].commands);
+    let variables: Vec<&str> =
+        run.split("--env ").skip(1).filter_map(|it| it.split_whitespace().next()).collect();
+    start_node(&mut shell, "weir", &variables.join(" "));
+    shell.run("export no_proxy='*'; weir broker wait 1; : < /dev/tcp/127.0.0.1/4567");
+    shell.run(&local(&steps[1].commands));
+    shell.run("until grep -rq book lake; do sleep 0.2; done");
+}
+
+#[test]
 fn the_compose_file_starts_a_replicated_cluster() {
     let Some(mut shell) = Shell::start() else { return };
     let services = services();

@@ -3,26 +3,29 @@
 //! A `text` block after an `sh` block is its standard output. The order of lines, the order in comma-separated lists
 //! and the width of columns do not matter. The opening fence of the output may have these options:
 //! - `ignore=A,B`: the columns A and B differ between runs;
-//! - `repeat`: the commands change nothing, and run again until they print this output.
+//! - `repeat`: the commands change nothing, and run again until they print this output;
+//! - `fails`: a command fails, and the output includes standard error.
+//!
+//! A block of any language with the option `file=NAME` is saved under that name.
 
 use tests::process::root;
 
-pub(super) struct Block {
-    pub(super) language: String,
+pub(crate) struct Block {
+    pub(crate) language: String,
     options: Vec<String>,
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
-pub(super) struct Step {
-    pub(super) commands: String,
-    pub(super) output: Option<Block>,
+pub(crate) struct Step {
+    pub(crate) commands: String,
+    pub(crate) output: Option<Block>,
 }
 
-pub(super) fn read(name: &str) -> String {
+pub(crate) fn read(name: &str) -> String {
     std::fs::read_to_string(root().join("docs/start").join(name)).unwrap()
 }
 
-pub(super) fn blocks(name: &str) -> Vec<Block> {
+pub(crate) fn blocks(name: &str) -> Vec<Block> {
     parse(&read(name))
 }
 
@@ -38,10 +41,23 @@ fn parse(page: &str) -> Vec<Block> {
 }
 
 /// The `sh` blocks of a page with their outputs.
-pub(super) fn steps(name: &str) -> Vec<Step> {
+pub(crate) fn steps(name: &str) -> Vec<Step> {
+    steps_of(&read(name))
+}
+
+/// The steps between a heading of the second level and the next heading of that level.
+pub(crate) fn section(name: &str, heading: &str) -> Option<Vec<Step>> {
+    let page = read(name);
+    let text = page.split("\n## ").find(|text| text.lines().next() == Some(heading))?;
+    Some(steps_of(text))
+}
+
+fn steps_of(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
-    for block in blocks(name) {
-        if block.language == "sh" {
+    for block in parse(text) {
+        if let Some(file) = block.options.iter().find_map(|option| option.strip_prefix("file=")) {
+            steps.push(Step { commands: format!("cat > {file} <<'FILE'\n{}FILE", block.text), output: None });
+        } else if block.language == "sh" {
             steps.push(Step { commands: block.text, output: None });
         } else if block.language == "text" {
             let step = steps.last_mut().expect("an output follows its commands");
@@ -52,11 +68,15 @@ pub(super) fn steps(name: &str) -> Vec<Step> {
 }
 
 impl Block {
-    pub(super) fn is_repeated(&self) -> bool {
+    pub(crate) fn is_repeated(&self) -> bool {
         self.options.iter().any(|option| option == "repeat")
     }
 
-    pub(super) fn matches(&self, output: &str) -> bool {
+    pub(crate) fn fails(&self) -> bool {
+        self.options.iter().any(|option| option == "fails")
+    }
+
+    pub(crate) fn matches(&self, output: &str) -> bool {
         self.rows(&self.text) == self.rows(output)
     }
 

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use tests::process::weir_binary;
+use tests::process::{root, runtimes, weir_binary};
 use tests::wait::{Wait, ensure};
 
 use super::page::Step;
@@ -16,7 +16,7 @@ use super::page::Step;
 /// Reached only if a step fails. The machine may be busy.
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub(super) struct Shell {
+pub(crate) struct Shell {
     bash: Child,
     /// One line for each finished script: the exit code of its last failed command, or 0.
     exit_codes: Receiver<String>,
@@ -47,7 +47,7 @@ fn unshare() -> Option<Command> {
 
 impl Shell {
     /// Starts Bash in an empty directory, with `weir` in its `PATH`. Returns `None` if the test must be skipped.
-    pub(super) fn start() -> Option<Shell> {
+    pub(crate) fn start() -> Option<Shell> {
         let Some(mut command) = unshare() else {
             let message = "SKIPPED: the examples of the manual: this process cannot create namespaces\n";
             std::io::stderr().write_all(message.as_bytes()).ok();
@@ -65,6 +65,7 @@ impl Shell {
         let config = dir.path().join("command.properties");
         std::fs::write(&config, "request.timeout.ms=60000\n").unwrap();
         command.env("PATH", path).env("WEIR_COMMAND_CONFIG", config).env("SESSION", dir.path());
+        command.env("REPOSITORY", root());
         command.arg("bash").current_dir(dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut bash = command.spawn().unwrap();
 
@@ -76,31 +77,43 @@ impl Shell {
         Some(shell)
     }
 
-    pub(super) fn dir(&self) -> &Path {
+    /// Also activates the Python packages that the manual uses, and hides the user's proxies and AWS settings.
+    pub(crate) fn with_python() -> Option<Shell> {
+        let mut shell = Shell::start().filter(|_| runtimes::have("manual"))?;
+        shell.run(
+            r#"cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
+            unset "${!AWS_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+            export PATH=$cache/clients/manual/bin:$PATH AWS_CONFIG_FILE=/dev/null AWS_EC2_METADATA_DISABLED=true"#,
+        );
+        Some(shell)
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
 
     /// Runs a script in which every command must succeed, and returns its standard output.
-    pub(super) fn run(&mut self, script: &str) -> String {
+    pub(crate) fn run(&mut self, script: &str) -> String {
         let Outcome { succeeded, stdout, stderr } = self.try_run(script);
         assert!(succeeded, "a command failed:\n{script}\n{stdout}{stderr}");
         stdout
     }
 
     /// Runs the commands of a step, and compares their output with the page.
-    pub(super) fn check(&mut self, step: &Step) {
+    pub(crate) fn check(&mut self, step: &Step) {
         let Some(expected) = &step.output else {
             self.run(&step.commands);
             return;
         };
         let timeout = if expected.is_repeated() { STEP_TIMEOUT } else { Duration::ZERO };
-        Wait::up_to(timeout).until("the output matches the page", || {
+        Wait::up_to(timeout).every_ms(250).until("the output matches the page", || {
             let Outcome { succeeded, stdout, stderr } = self.try_run(&step.commands);
             let state = format!(
                 "{}\nthe page shows:\n{}\nthe commands printed (succeeded: {succeeded}):\n{stdout}{stderr}",
                 step.commands, expected.text
             );
-            ensure(succeeded && expected.matches(&stdout), state)
+            let printed = if expected.fails() { stdout + &stderr } else { stdout };
+            ensure(succeeded != expected.fails() && expected.matches(&printed), state)
         });
     }
 
