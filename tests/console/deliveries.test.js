@@ -25,7 +25,7 @@ test('a delivery shows its status, and a stopped one appears on the overview', a
   await shows(page, '/deliveries', /clicks\s+running\s+needs attention\s+clicks\s+file:.*\s1\s*$/);
   await assertAccessible(page, 'deliveries');
   assert.match(await follow(page, 'clicks'), /Dead letters\s+1\s.*User:ann.*broker 1\s+running.*<img>/s);
-  await shows(page, PAGE, /Last write\s+(just now|.* ago)\s+1 message[^]*Last written to\s+\S+\/clicks-0-/);
+  await shows(page, PAGE, /Last write\s+(just now|.* ago)\s+1 record[^]*Last written to\s+\S+\/clicks-0-/);
   assert.equal(await page.locator('figure', { hasText: 'Rate' }).locator('path.line').count(), 1);
   assert.match(await follow(page, 'Dead letters'), /1 waiting[^]*clicks:0:1\s+\S.*\s+not JSON/);
   await assertAccessible(page, 'dead-letters');
@@ -80,7 +80,7 @@ test('the owner pauses, resumes, resends, resets and deletes, and the audit page
   await shows(page, PAGE, /^(?!.*in progress).*Dead letters\s+\d/s);
   await weir('delivery alter clicks --on-reject stop');
   await weir('produce clicks', 'nor this\n');
-  await shows(page, PAGE, /Rejected messages/);
+  await shows(page, PAGE, /Rejected records/);
   await assertAccessible(page, 'rejected messages');
   assert.match(await follow(page, 'Skip'), /clicks:0:2/);
   await submit(page, 'Skip');

@@ -57,7 +57,7 @@ test('a reset sets the offsets of its preview, although messages have arrived si
   await assertAccessible(page, 'group-reset-picker');
   assert.match(await submit(page, 'Preview'), /2002-03-04 05:06:00 UTC.*Read again\s+80\s/s);
   assert.match(await preview('shift', '-15'), /Read again\s+30\s.*Skipped\s+0\s/s);
-  assert.match(await follow(page, 'Show messages'), /\b25\b/);
+  assert.match(await follow(page, 'Show records'), /\b25\b/);
   await page.goBack();
   assert.match(await preview('latest', ''), /Read again\s+0\s.*Skipped\s+120\s/s);
   await assertAccessible(page, 'group-reset');
@@ -106,7 +106,7 @@ test('a topic lists its groups with their lag in it, and the offsets in one topi
   await follow(page, 'Consumers');
   await eventually(async () => {
     await shows(page, page.url(), /1 row[^]*both\s+20\s/);
-    const summary = /^200 messages · [1-9][\d.]* k?B · retention 7 days · not compacted$/;
+    const summary = /^200 records · [1-9][\d.]* k?B · retention 7 days · not compacted$/;
     await page.locator('#summary', { hasText: summary }).waitFor({ timeout: 3000 });
   });
   await assertAccessible(page, 'topic-consumers');
@@ -186,7 +186,7 @@ test('the list sorts by lag, and leads to the verdict and chart of a group', asy
   await assertAccessible(page, 'groups');
   await follow(page, 'billing');
   await eventually(async () => {
-    await shows(page, page.url(), /Unread messages 120.*orders\s+1\s+60\s+(fine|stopped)\s+40\s+100\s/s);
+    await shows(page, page.url(), /Unread records 120.*orders\s+1\s+60\s+(fine|stopped)\s+40\s+100\s/s);
     assert.equal(await page.locator('.chart svg').count(), 1);
   });
   await assertAccessible(page, 'group');
@@ -230,7 +230,7 @@ test('abandoned groups neither set the health nor hide a stalled group, whose me
   const rights = ['--operation', 'describe', '--resource-pattern-type', 'prefixed', '--group', 'old-'];
   await suite.cluster.addUser('bea', rights);
   const [page, restricted] = [await suite.open(), await suite.open('bea')];
-  await shows(restricted, '/', /Healthy[^]*Groups without members have unread messages: 6/);
+  await shows(restricted, '/', /Healthy[^]*Groups without members have unread records: 6/);
   await restricted.getByText('Groups without members').click();
   assert.match(await follow(restricted, '1 more'), /6 rows/);
 

@@ -105,7 +105,7 @@ test('a message of 10 MB has a short preview and an identical download', async (
   const value = JSON.stringify({ data: randomBytes(5 << 20).toString('hex') });
   await createTopic('large', [batch([{ value }]), batch([{ value: 'small' }])]);
   const page = await suite.open();
-  assert.match(await list(page, '/topics/large'), /2 messages/);
+  assert.match(await list(page, '/topics/large'), /2 records/);
   assert((await page.content()).length < 20_000);
   await shows(page, '/topics/large/messages/0/0', /Only the first 32/);
   assert((await page.content()).length < 50_000);
@@ -176,7 +176,7 @@ test('02:30 when clocks change names its zone, and its link means the same momen
   assert.deepEqual(await times(tokyo), ['2025-10-26 09:30:00.000 JST', '2025-10-26 10:30:00.000 JST']);
   await follow(berlin, /CET instead/);
   assert.deepEqual(await times(berlin), ['2025-10-26 02:30:00.000 CET']);
-  assert.match(await submit(berlin, 'Search', { From: '1h' }), /0 messages/);
+  assert.match(await submit(berlin, 'Search', { From: '1h' }), /0 records/);
   assert.match(berlin.url(), /from=\d{4}-/);
 });
 
@@ -190,13 +190,13 @@ test('messages of open and aborted transactions are shown only on request', asyn
   assert.doesNotMatch(await shows(page, '/topics/pending', /follow an open transaction/), /undecided/);
   await shows(page, '/topics/pending?uncommitted=on', /open transaction\s+null\s+undecided/);
   await suite.cluster.weir(['transaction', 'abort', 'open']);
-  assert.match(await list(page, '/topics/pending'), /1 message/);
+  assert.match(await list(page, '/topics/pending'), /1 record/);
   await shows(page, '/topics/pending/messages/0/1', /aborted Consumers/);
   await shows(page, '/topics/pending?uncommitted=on&text=undecided', /aborted\s+null\s+undecided/);
   await createTopic('revived');
-  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /1 message of aborted or open/);
+  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /1 record of aborted or open/);
   assert.match(await submit(page, 'Copy', { 'Target topic': 'revived' }), /Nothing was copied/);
-  assert.match(await submit(page, 'Copy', { 'Also copy uncommitted messages': true }), /Copied 1 message/);
+  assert.match(await submit(page, 'Copy', { 'Also copy uncommitted records': true }), /Copied 1 record/);
 });
 
 test('seven tabs tail 50,000 messages a second, count the skipped ones, and keep their memory flat', async (t) => {
@@ -246,13 +246,13 @@ test('a message is produced from text, hex or null', async () => {
   await createTopic('written');
   const page = await suite.open();
   await list(page, '/topics/written');
-  await follow(page, 'Produce a message');
+  await follow(page, 'Produce a record');
   const format = (name) => ({ 'Format of the value': [name] });
   assert.match(await submit(page, 'Produce', { Value: '{\né', Headers: 'a=1\na', ...format('json') }), /not a JSON/);
   await assertAccessible(page, 'produce');
   const binary = { Key: 'hex:ff', Value: '00 ff', ...format('hex') };
   for (const fields of [format('text'), binary, { Key: 'k', ...format('null') }]) {
-    assert.match(await submit(page, 'Produce', fields), /Produced the message/);
+    assert.match(await submit(page, 'Produce', fields), /Produced the record/);
     await page.goto('/topics/written/produce');
   }
   assert.deepEqual(await consume('written'), [
@@ -272,12 +272,12 @@ test('producing and copying ask first if the key is in another partition or the 
   const tombstone = { Key: 'foobar', 'Format of the value': ['null'] };
   assert.match(await send(tombstone), /Nothing has been produced[^]*in partition 1, but .* to partition 2/);
   await assertAccessible(page, 'produce-warning');
-  await shows(page, '/topics/plain/copy?message=0-0', /1 message selected/);
+  await shows(page, '/topics/plain/copy?message=0-0', /1 record selected/);
   assert.match(await submit(page, 'Copy', { 'Target topic': 'keyed' }), /have a schema id[^]*in partition 1/);
-  assert.match(await send({ ...tombstone, Partition: '1' }), /Produced the message to partition 1/);
+  assert.match(await send({ ...tombstone, Partition: '1' }), /Produced the record to partition 1/);
   assert.match(await send({ Value: '{"id":1}' }), /1 of the 1 newest values have a schema id/);
   assert.equal((await consume('keyed')).length, 2);
-  assert.match(await submit(page, 'Produce anyway'), /Produced the message/);
+  assert.match(await submit(page, 'Produce anyway'), /Produced the record/);
 });
 
 test('a message with an old timestamp does not hide the newest ones', async () => {
@@ -302,7 +302,7 @@ test('copies have identical keys, values and headers, and headers can be left ou
   await list(page, '/topics/originals');
   await submit(page, 'Copy to a topic', { 'Select all': true });
   assert.match(await submit(page, 'Copy', { 'Target topic': 'absent' }), /Copied 0 of 6.*does not exist/);
-  assert.match(await submit(page, 'Copy', { 'Target topic': 'copies' }), /Copied 6 messages to copies/);
+  assert.match(await submit(page, 'Copy', { 'Target topic': 'copies' }), /Copied 6 records to copies/);
   await page.goto('/topics/originals/messages/0/0');
   await follow(page, 'Copy to a topic');
   await submit(page, 'Copy', { 'Target topic': 'copies', Headers: ['none'] });
@@ -319,9 +319,9 @@ test('dead letters return to their source partition, even if they only point to 
   await createTopic('dlq.jobs', [batch([whole, { headers: origin('__dlq.errors.') }])]);
   const page = await suite.open();
   await list(page, '/topics/dlq.jobs');
-  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /2 messages to jobs/);
+  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /2 records to jobs/);
   await assertAccessible(page, 'copy');
-  assert.match(await submit(page, 'Copy back'), /Copied 2 messages/);
+  assert.match(await submit(page, 'Copy back'), /Copied 2 records/);
   assert.deepEqual(await consume('jobs', '--partition=1'), [original, { ...original, value: 'whole' }, original]);
 });
 
@@ -330,7 +330,7 @@ test('a partition that cannot be read is named, and the others are shown', async
   await createTopic('spread', [], 3);
   await Promise.all(range(3).map((partition) => produce(suite.cluster, 'spread', batch([{}]), partition)));
   const page = await suite.open();
-  assert.match(await list(page, '/topics/spread'), /3 messages/);
+  assert.match(await list(page, '/topics/spread'), /3 records/);
   await suite.cluster.nodes[2].kill();
-  await shows(page, '/topics/spread', /Partition \d: [^]*2 messages\s+Incomplete/);
+  await shows(page, '/topics/spread', /Partition \d: [^]*2 records\s+Incomplete/);
 });

@@ -50,9 +50,9 @@ test('a message opens inside the list, folds, is copied, and leads to its neighb
   await page.locator('.opened #value', { hasText: '00000000' }).waitFor();
   assert.equal((await column(page, 'offset')).length, 52);
   await follow(page, 'Open as a page');
-  assert.match(await follow(page, 'Previous'), /Message 0[^]*00000000/);
-  assert.match(await follow(page, 'Previous'), /has no earlier message/);
-  assert.match(await follow(page, 'Next'), /Message 1/);
+  assert.match(await follow(page, 'Previous'), /Record 0[^]*00000000/);
+  assert.match(await follow(page, 'Previous'), /has no earlier record/);
+  assert.match(await follow(page, 'Next'), /Record 1/);
 
   await list(page, '/topics/changes?until=3');
   await page.getByText('Options').click();
@@ -215,7 +215,7 @@ test('a message is produced with the schema of its topic, and edited with its ow
   await follow(page, 'Edit and produce again');
   await assertAccessible(page, 'produce-again');
   const edited = (await page.getByLabel('Value', { exact: true }).inputValue()).replace('"A"', '"B"');
-  assert.match(await submit(page, 'Produce', { Value: edited }), /Produced the message/);
+  assert.match(await submit(page, 'Produce', { Value: edited }), /Produced the record/);
   const stored = await suite.cluster.kcat(['-C', '-t', 'accounts', '-e', '-q', '-f', '%k%s']);
   assert.deepEqual(stored, Buffer.concat(['41', '42'].flatMap((it) => [framed(keyId, '02'), framed(id, `0202 0a01${it}`)])));
   assert.deepEqual((await consume('accounts'))[1].headers, [['a', { base64: '/w==' }]]);

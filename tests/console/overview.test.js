@@ -18,7 +18,7 @@ test('the charts add up what all brokers have measured', async () => {
   await shows(page, '/', new RegExp(`3 of 3.*Groups\\s+${GROUPS}\\s`, 'si'));
   const topics = ['topic-00000', 'topic-00001', 'topic-00002'];
   for (const topic of topics) await suite.cluster.weir(['produce', topic], 'message\n'.repeat(UNREAD));
-  await shows(page, '/', new RegExp(`Unread messages of all groups ${(UNREAD * topics.length * GROUPS) / TOPICS}\\s`));
+  await shows(page, '/', new RegExp(`Unread records of all groups ${(UNREAD * topics.length * GROUPS) / TOPICS}\\s`));
   await shows(page, '/', /Broker 1.* %\s+Broker 2.* %\s+Broker 3.* %[^]*forecast/);
   for (const title of ['Traffic', 'latency']) {
     const lines = page.locator('figure', { hasText: title }).locator('g');
@@ -29,7 +29,7 @@ test('the charts add up what all brokers have measured', async () => {
 
 test('a chart shows clock times and the values at the pointer, and has a range', async () => {
   const page = await suite.open('admin', { timezoneId: 'UTC' });
-  await shows(page, '/', /Unread messages of all groups 42\s/);
+  await shows(page, '/', /Unread records of all groups 42\s/);
   await follow(page, '5 min');
   assert.equal(await page.locator('.ranges [aria-current]').innerText(), '5 min');
   const chart = page.locator('figure', { hasText: 'Consumer lag' });
@@ -39,7 +39,7 @@ test('a chart shows clock times and the values at the pointer, and has a range',
   await eventually(async () => {
     const { width } = await chart.locator('svg').boundingBox();
     await chart.locator('svg').hover({ position: { x: width - 1, y: 20 } });
-    assert.match(await chart.locator('.tip').innerText({ timeout: 1000 }), /^\d\d:\d\d:\d\d\nUnread messages of all groups: 42$/);
+    assert.match(await chart.locator('.tip').innerText({ timeout: 1000 }), /^\d\d:\d\d:\d\d\nUnread records of all groups: 42$/);
   });
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/chart-values.png` });
   await page.locator('h1').hover();
@@ -63,7 +63,7 @@ test('the header names the cluster, and a phone shows the content first', async 
   await shows(page, '/topics/topic-00000', /message/);
   assert.equal(await page.locator('#cluster').innerText(), `staging\n127.0.0.1:${suite.cluster.nodes[0].ports.clients}`);
   assert.match(await page.title(), /staging/);
-  await page.locator('#summary', { hasText: 'messages' }).waitFor();
+  await page.locator('#summary', { hasText: 'records' }).waitFor();
   const tabs = await page.locator('.tabs').boundingBox();
   assert(tabs.y + tabs.height < 200, `the tabs end at ${tabs.y + tabs.height}`);
   assert(tabs.height < 50, `the tabs wrap to ${tabs.height} pixels`);

@@ -60,7 +60,7 @@ test('the form previews the rows, stores nothing before it is saved, and creates
   await follow(page, 'Objects');
   await field(page, 'format').selectOption('parquet');
   const to = `file://${suite.cluster.dir}/lake/orders`;
-  assert.match(await attempt(page, 'Preview', { Name: 'new', to }), /passed its test[^]*would skip 3 stored messages/);
+  assert.match(await attempt(page, 'Preview', { Name: 'new', to }), /passed its test[^]*would skip 3 stored records/);
   assert.match(await attempt(page, 'Preview', { interval: 'soon' }), /^interval: /);
   await page.getByText('Batches, tasks and rejections').click();
   const jq = '{id, total,\n place: "in \\(.city)"}';
@@ -69,7 +69,7 @@ test('the form previews the rows, stores nothing before it is saved, and creates
   await assertAccessible(page, 'delivery-form');
   assert.deepEqual(JSON.parse(await weir('delivery list -o json')), []);
   assert.match(await submit(page, 'Create delivery'), /Created the delivery[^]*batch.bytes\s+1048576/);
-  await shows(page, '/deliveries/new', /2 messages[^]*Last written to\s+\S+\.parquet/);
+  await shows(page, '/deliveries/new', /2 records[^]*Last written to\s+\S+\.parquet/);
 });
 
 test('an edit changes only the edited fields, and a new topic needs a confirmed reset', async () => {
@@ -98,7 +98,7 @@ test('a secret outlasts previews, errors and edits, and no response contains it'
   ]);
   assert.match(error, /jq/);
   assert(!(await response.text()).includes(SECRET));
-  assert.match(await submit(page, 'Create delivery', { jq: '' }), /skips 3 stored messages[^]*secret.token\s+hidden/);
+  assert.match(await submit(page, 'Create delivery', { jq: '' }), /skips 3 stored records[^]*secret.token\s+hidden/);
   await follow(page, 'Edit');
   assert(!(await page.content()).includes(SECRET));
   await assertAccessible(page, 'delivery-edit');
@@ -177,6 +177,6 @@ test('the overview does not advise deleting the group of a paused delivery', { s
   await weir('produce returns', '{}\n');
   await weir('group reset-offsets abandoned --topic returns --to-earliest --execute');
   await shows(page, '/groups', /weir.delivery.new\s+delivery\s+1\s+stopped/);
-  await shows(page, '/', /Groups without members have unread messages: 1\s/);
+  await shows(page, '/', /Groups without members have unread records: 1\s/);
   assert.doesNotMatch(await page.locator('main').textContent(), /weir.delivery.new/);
 });

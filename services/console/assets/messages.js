@@ -170,7 +170,7 @@ async function openMessage(row, href = linkOf(row).href) {
     cell.querySelector('.missing')?.classList.remove('missing');
   } catch (error) {
     if (signal.aborted) return false;
-    const alert = { className: 'note bad', role: 'alert', textContent: `Cannot open the message: ${reason(error)}` };
+    const alert = { className: 'note bad', role: 'alert', textContent: `Cannot open the record: ${reason(error)}` };
     cell.append(Object.assign(document.createElement('p'), alert));
   }
   const { top } = row.getBoundingClientRect();

@@ -66,7 +66,7 @@ pub(crate) fn partition_table<'a, T: 'a>(
 /// A link to the messages of a partition from an offset.
 pub(crate) fn messages_link(visit: &Visit, (topic, index): &NamedPartition, offset: i64) -> Markup {
     let url = visit.url("/topics").segment(topic).with("partition", index).with("from", offset);
-    html! { @if visit.may(Operation::Read, Resource::topic(topic)) { (widgets::link(url, "Show messages")) } }
+    html! { @if visit.may(Operation::Read, Resource::topic(topic)) { (widgets::link(url, "Show records")) } }
 }
 
 /// The first names of a list, and the number of the others.

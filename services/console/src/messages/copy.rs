@@ -102,7 +102,7 @@ impl<'a> Copier<'a> {
 
     async fn copy(&mut self, mut record: Record, mut is_uncommitted: bool) -> Result<(), Problem> {
         let (visit, offset) = (self.source.visit, record.offset);
-        let refuse = |why: &str| Problem::invalid(format!("The message at offset {offset} {why}."));
+        let refuse = |why: &str| Problem::invalid(format!("The record at offset {offset} {why}."));
         let origin = if self.target.is_none() { Origin::of(&record) } else { None };
         let name = self.target.or(origin.as_ref().map(|origin| origin.topic.as_str()));
         let name = name.ok_or_else(|| refuse("does not name a source topic"))?;

@@ -76,7 +76,7 @@ pub(crate) async fn warnings(
             row.summary.key.as_ref().is_some_and(|key| partition_for_key(key, count) != row.partition)
         };
         let unknown = format!(
-            "The message goes to partition {target}, but the console could not find out which partition has this key."
+            "The record goes to partition {target}, but the console could not find out which partition has this key."
         );
         if partition.is_none() && sample.rows.iter().any(is_elsewhere) {
             warnings.push(format!(
@@ -134,7 +134,7 @@ fn of_key(key: &[u8], target: i32, same_key: &[Row<Shape>]) -> Option<String> {
     let consequence = "A new value does not replace the old one, and a tombstone does not delete it.";
     Some(match stored == key {
         true => format!(
-            "This key is in partition {partition}, but the message goes to partition {target}. {consequence}"
+            "This key is in partition {partition}, but the record goes to partition {target}. {consequence}"
         ),
         false => format!(
             "Partition {partition} has a key that looks like this one, but has other bytes: `{}`. {consequence}",

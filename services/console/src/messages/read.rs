@@ -115,7 +115,7 @@ pub(crate) async fn step<T: Send + 'static>(
     }
     report_missing(source.visit, &scan.failures);
     for why in &scan.skipped_batches {
-        source.visit.missing("Unreadable messages", why);
+        source.visit.missing("Unreadable records", why);
     }
     if let Some(why) = &scan.decode_problem {
         source.visit.missing("Matches in undecoded values", why);
@@ -168,7 +168,7 @@ fn report_open_transactions(visit: &Visit, watermarks: &ByPartition<i64>, ends: 
     let hides = |pair| matches!(pair, (&Ok(watermark), &Ok(end)) if watermark > end);
     if watermarks.values().zip(ends.values()).any(hides) {
         let why = "they follow an open transaction; select \"Include uncommitted\" to see them";
-        visit.missing("The newest messages", why);
+        visit.missing("The newest records", why);
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn schemas(visit: &Visit, topic: &str) -> Box<Schemas> {
             return found.clone();
         }
         let left = &mut lookups_left[evidence as usize];
-        *left = left.checked_sub(1).ok_or("the messages name too many schemas")?;
+        *left = left.checked_sub(1).ok_or("the records name too many schemas")?;
         let clock = visit.host().clock();
         let began = clock.now();
         let found = runtime.block_on(async { clock.timeout(wait_left, load(&visit, id, subject)).await });

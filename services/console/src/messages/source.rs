@@ -17,8 +17,8 @@ use crate::workers;
 const DOWNLOAD_WAIT: Duration = Duration::from_millis(250);
 /// How long a page waits for it. The broker continues the download, so the next attempt profits from it.
 const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
-const CANNOT_READ: &str = "cannot read messages";
-const DOWNLOADING: &str = "the broker is still downloading the messages from tiered storage; try again";
+const CANNOT_READ: &str = "cannot read records";
+const DOWNLOADING: &str = "the broker is still downloading the records from tiered storage; try again";
 
 pub(crate) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
 
@@ -151,7 +151,7 @@ impl<'a> Source<'a> {
         if records.first().is_none_or(|record| record.offset.0 != first) {
             let name = &self.topic.name;
             return Err(Problem::not_found(format!(
-                "Partition {partition} of {name} has no message at offset {first}."
+                "Partition {partition} of {name} has no record at offset {first}."
             )));
         }
         Ok(Selected { records, uncommitted })

@@ -23,7 +23,7 @@ const EVENTS: [(&str, &str, Tone); 5] = [
     ("refusal", "Denied", Tone::Bad),
     ("log-in", "Failed authentication", Tone::Warning),
     ("session", "Console log-in", Tone::Neutral),
-    ("access", "Message access", Tone::Neutral),
+    ("access", "Record access", Tone::Neutral),
 ];
 
 pub(crate) fn routes() -> Vec<Route> {

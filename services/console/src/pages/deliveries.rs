@@ -171,7 +171,7 @@ async fn show(visit: Visit) -> Outcome {
         (notes(&delivery))
         (totals(&visit, &delivery))
         (facts(&visit, &delivery))
-        @if !delivery.stopped_records.is_empty() { (widgets::section("Rejected messages", stopped(&visit, &delivery))) }
+        @if !delivery.stopped_records.is_empty() { (widgets::section("Rejected records", stopped(&visit, &delivery))) }
         (rate_chart(&visit, &delivery))
         (widgets::section("Tasks", tasks(&visit, &delivery)))
         @if !delivery.topics.is_empty() { (widgets::section("Topics", topics(&visit, &delivery))) }
@@ -194,7 +194,7 @@ fn notes(delivery: &Description) -> Markup {
             (note(Tone::Bad, "Offsets that were deleted before their delivery:", &format::count(counts.lost_offsets)))
         }
         @if counts.changed_batches > 0 {
-            (note(Tone::Warning, "Batches whose messages may appear twice:", &format::count(counts.changed_batches)))
+            (note(Tone::Warning, "Batches whose records may appear twice:", &format::count(counts.changed_batches)))
         }
     }
 }
@@ -203,7 +203,7 @@ fn notes(delivery: &Description) -> Markup {
 fn rate_chart(visit: &Visit, delivery: &Description) -> Markup {
     let earlier = delivery.rates.newest_first.iter().copied().map(f64::from);
     let line = Line {
-        label: "Messages".to_owned(),
+        label: "Records".to_owned(),
         interval_ms: delivery.rates.interval_ms,
         newest_first: std::iter::once(delivery.records_per_second).chain(earlier).collect(),
         ..Line::default()
@@ -215,17 +215,17 @@ fn rate_chart(visit: &Visit, delivery: &Description) -> Markup {
 
 fn totals(visit: &Visit, delivery: &Description) -> Markup {
     let written = match &delivery.last_write {
-        Some(write) => format::counted(write.records, "message"),
+        Some(write) => format::counted(write.records, "record"),
         None => "none reported yet".to_owned(),
     };
     let tasks = format::counted(delivery.tasks.len(), "task");
     html! {
         div.stats {
             (widgets::stat("State", state_badge(delivery.state), tasks))
-            (widgets::stat("Behind", behind(delivery), "oldest undelivered message"))
-            (widgets::stat("Rate", format::rate(delivery.records_per_second), "messages"))
+            (widgets::stat("Behind", behind(delivery), "oldest undelivered record"))
+            (widgets::stat("Rate", format::rate(delivery.records_per_second), "records"))
             (widgets::stat("Last write", last_write_age(visit, delivery), written))
-            (widgets::stat("Messages", format::count(delivery.counts.records), "since the tasks started"))
+            (widgets::stat("Records", format::count(delivery.counts.records), "since the tasks started"))
             (widgets::stat("Dead letters", format::count(delivery.waiting_dead_letters), "waiting"))
         }
     }
@@ -274,7 +274,7 @@ fn stopped(visit: &Visit, delivery: &Description) -> Markup {
         let url = url(visit, &delivery.name).segment("skip").with("record", record.position());
         html! { @if may(visit, Operation::AlterConfigs, &delivery.name) { (widgets::button(url, "Skip")) } }
     };
-    Table::new(visit, "Rejected messages", &delivery.stopped_records)
+    Table::new(visit, "Rejected records", &delivery.stopped_records)
         .prefix("stop-")
         .column(Column::new("Topic", |record: &&StoppedRecord| topic_link(visit, &record.topic)))
         .column(Column::new("Partition", |record: &&StoppedRecord| html! { (record.partition) }))

@@ -58,7 +58,7 @@ async fn show(visit: Visit) -> Outcome {
         function.ok_or_else(|| Problem::not_found(format!("No function was found in group {group}.")))?;
     let history = History::read(visit.client(), &[Query::whole(Measure::GroupLag, group)]).await;
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
-    let line = history.line("Unread messages", Measure::GroupLag, group);
+    let line = history.line("Unread records", Measure::GroupLag, group);
     let mut page = page(&visit, &function.name).crumb("Functions", visit.url("/functions"));
     if function.kind == Kind::Mapping && deliveries::may(&visit, Operation::AlterConfigs, &function.name) {
         page = page.actions(widgets::button(deliveries::url(&visit, &function.name).segment("edit"), "Edit"));
@@ -80,11 +80,11 @@ fn totals(function: &Function) -> Markup {
     html! {
         div.stats {
             (widgets::stat("State", state_badge(function.state), format::counted(function.copies, noun)))
-            (widgets::stat("Lag", optional(function.lag.map(format::count)), "unread messages"))
+            (widgets::stat("Lag", optional(function.lag.map(format::count)), "unread records"))
             (widgets::stat("Calls", format::count(function.calls), "since its start"))
             (widgets::stat("Errors", format::count(function.failed_calls), "failed calls"))
-            (widgets::stat("Messages", format::count(function.records), "finished"))
-            (widgets::stat("Given up", format::count(function.given_up), "messages"))
+            (widgets::stat("Records", format::count(function.records), "finished"))
+            (widgets::stat("Given up", format::count(function.given_up), "records"))
         }
     }
 }

@@ -127,10 +127,10 @@ impl Progress {
             div.stats {
                 @let source = html! { "from " (widgets::name(source.as_deref().unwrap_or_default())) };
                 (widgets::stat("State", state_badge(state), source))
-                (widgets::stat("Left to copy", optional(left.map(format::count)), "messages, at the last contact"))
+                (widgets::stat("Left to copy", optional(left.map(format::count)), "records, at the last contact"))
                 @if self.pair.is_some() {
                     @let loss = self.possible_loss_ms.map(format::duration);
-                    (widgets::stat("Possible loss", optional(loss), "of messages, if the primary is lost now"))
+                    (widgets::stat("Possible loss", optional(loss), "of records, if the primary is lost now"))
                 } @else {
                     (widgets::stat("Behind", optional(behind_ms.map(format::duration)), "in the slowest partition"))
                 }

@@ -69,7 +69,7 @@ async fn show(visit: Visit) -> Outcome {
         (facts)
         (chart::ranges(&visit))
         div.charts {
-            (chart::render(&visit, "Messages", Unit::RecordsPerSecond, &[line("Put", Measure::TopicRecordsIn)]))
+            (chart::render(&visit, "Records", Unit::RecordsPerSecond, &[line("Put", Measure::TopicRecordsIn)]))
             (chart::render(&visit, "Traffic", Unit::BytesPerSecond, &traffic))
         }
         (widgets::section("Shards", shards(&visit, &topic, map)))

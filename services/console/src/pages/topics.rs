@@ -40,7 +40,7 @@ pub(super) fn tabbed_page<'a>(visit: &'a Visit, topic: &Topic) -> Page<'a> {
     let may_change = |operation| topic.owner.is_none() && topic.allows(operation);
     let mut page = visit.page(&topic.name).crumb("Topics", visit.url("/topics")).summary(url("summary"));
     // Phones show only the first word.
-    let label = html! { span { "Produce" span.optional { " a message" } } };
+    let label = html! { span { "Produce" span.optional { " a record" } } };
     page = page.actions(html! {
         (owner_badge(topic.owner.as_ref()))
         @if topic.offers_produce() { (widgets::button(url("produce"), label)) }
@@ -61,7 +61,7 @@ pub(super) fn tabbed_page<'a>(visit: &'a Visit, topic: &Topic) -> Page<'a> {
         }
     }
     let tabs = [
-        (Operation::Read, "Messages", topic.url(visit)),
+        (Operation::Read, "Records", topic.url(visit)),
         (Operation::Describe, "Consumers", url("consumers")),
         (Operation::Describe, "Partitions", url("partitions")),
         (Operation::DescribeConfigs, "Settings", url("settings")),

@@ -47,7 +47,7 @@ async fn show(visit: Visit) -> Outcome {
         .as_ref()
         .map(|all| all.iter().filter(|(_, (found, _))| found.status == Status::Hanging).count());
     visit.page("Transactions").body(html! {
-        p.muted { "Consumers with " code { "read_committed" } " wait at the first message of an open transaction." }
+        p.muted { "Consumers with " code { "read_committed" } " wait at the first record of an open transaction." }
         div.stats {
             (widgets::stat("Open", optional(open.as_ref().map(Vec::len).map(format::count)), "transactions"))
             (widgets::stat("Oldest", optional(oldest_ms.map(format::duration)), "open transaction"))
@@ -125,7 +125,7 @@ fn blocked_table(visit: &Visit, blocked: Vec<Blocked>) -> Markup {
         .column(numbers("From offset", format::count, |(_, (found, _)): &Blocked| {
             Some(found.producer.current_txn_start_offset)
         }))
-        .column(numbers("Messages held back", format::count, |(_, (_, held)): &Blocked| *held))
+        .column(numbers("Records held back", format::count, |(_, (_, held)): &Blocked| *held))
         .column(Column::new("Blocked by", owner))
         .column(Column::new("Status", status))
         .empty("No blocked partition was found.")

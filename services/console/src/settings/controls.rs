@@ -26,9 +26,9 @@ const SIZES: Units = &[
     ("tb", "TB", 1_000_000_000_000),
 ];
 pub(crate) const CLEANUP_POLICIES: [(&str, &str); 3] = [
-    ("delete", "Delete old messages"),
-    ("compact", "Compact: keep the newest message of each key"),
-    ("compact,delete", "Compact, and delete old messages"),
+    ("delete", "Delete old records"),
+    ("compact", "Compact: keep the newest record of each key"),
+    ("compact,delete", "Compact, and delete old records"),
 ];
 
 /// A name that topics and brokers share has the same values for both.

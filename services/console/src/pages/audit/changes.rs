@@ -160,8 +160,8 @@ fn per_partition(topic: &Value, describe: fn(&str, &Value) -> String) -> String 
 
 fn deleted_records(name: &str, partition: &Value) -> String {
     match &partition["offset"] {
-        offset if *offset == -1 => format!("delete all messages of {name}"),
-        offset => format!("delete the messages of {name} before offset {offset}"),
+        offset if *offset == -1 => format!("delete all records of {name}"),
+        offset => format!("delete the records of {name} before offset {offset}"),
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn resend(visit: Visit) -> Outcome {
     let (delivery, page) = requested(&visit, "Resend dead letters").await?;
     let fields = html! {
         p {
-            "This delivers the messages in " (topic_link(&visit, &delivery.dead_letter_topic()))
+            "This delivers the records in " (topic_link(&visit, &delivery.dead_letter_topic()))
             " that have not been sent again yet. Those that fail again become new dead letters."
         }
         (form::submit("Resend"))
@@ -59,7 +59,7 @@ pub(super) async fn dismiss(visit: Visit) -> Outcome {
     let (delivery, page) = requested(&visit, "Dismiss dead letters").await?;
     let fields = html! {
         p {
-            "This marks the messages in " (topic_link(&visit, &delivery.dead_letter_topic()))
+            "This marks the records in " (topic_link(&visit, &delivery.dead_letter_topic()))
             " as handled. They stay in that topic, but a resend no longer delivers them."
         }
         (form::danger("Dismiss"))
@@ -68,17 +68,17 @@ pub(super) async fn dismiss(visit: Visit) -> Outcome {
 }
 
 pub(super) async fn skip(visit: Visit) -> Outcome {
-    let (delivery, page) = requested(&visit, "Skip a message").await?;
+    let (delivery, page) = requested(&visit, "Skip a record").await?;
     let position = visit.param("record");
     let fields = html! {
         p {
-            "The message " (widgets::name(position)) " goes to " (topic_link(&visit, &delivery.dead_letter_topic()))
-            ", and the delivery continues after it. The destination will lack this message."
+            "The record " (widgets::name(position)) " goes to " (topic_link(&visit, &delivery.dead_letter_topic()))
+            ", and the delivery continues after it. The destination will lack this record."
         }
         (form::hidden("record", position))
         (form::danger("Skip"))
     };
-    page.form(fields, apply(&visit, Change::Skip(vec![position.to_owned()]), "Skipped the message.")).await
+    page.form(fields, apply(&visit, Change::Skip(vec![position.to_owned()]), "Skipped the record.")).await
 }
 
 pub(super) async fn reset(visit: Visit) -> Outcome {
@@ -86,8 +86,8 @@ pub(super) async fn reset(visit: Visit) -> Outcome {
     let from = Field::new(&visit, "from", "Start at").hint(POSITION_HINT);
     let fields = html! {
         p {
-            "Messages after the new position are delivered again, so the destination may have them twice. "
-            "Undelivered messages before it are skipped."
+            "Records after the new position are delivered again, so the destination may have them twice. "
+            "Undelivered records before it are skipped."
         }
         (from.required().text())
         (form::confirmation(&delivery.name))

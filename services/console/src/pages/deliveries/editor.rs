@@ -65,7 +65,7 @@ async fn respond(page: Page<'_>, draft: &Draft<'_>) -> Outcome {
     let visit = draft.visit;
     let result = match visit.param("step") {
         _ if !visit.is_post() => Ok(html! {
-            p.muted { "The preview tests the destination, and shows what the first messages become. It stores nothing." }
+            p.muted { "The preview tests the destination, and shows what the first records become. It stores nothing." }
         }),
         "preview" => Box::pin(try_out(draft)).await,
         "check" => Box::pin(check(draft)).await.map(|()| Markup::default()),
@@ -136,7 +136,7 @@ async fn save(draft: &Draft<'_>) -> Result<String, Problem> {
         Some(_) => "Nothing was changed, because the delivery already has these settings.",
     });
     if stored.skipped_records > 0 {
-        notice += &format!(" It skips {}.", format::counted(stored.skipped_records, "stored message"));
+        notice += &format!(" It skips {}.", format::counted(stored.skipped_records, "stored record"));
     }
     if stored.destination_error.is_some() {
         notice += " Its destination failed the test.";
@@ -164,7 +164,7 @@ fn fields(draft: &Draft<'_>) -> Markup {
         @if draft.present.is_some() {
             details.card open[!draft.submitted(FROM).is_empty()] {
                 summary { "Reset with this change" }
-                p { "A change of the topic needs a reset. The destination may then have messages twice, or lack some." }
+                p { "A change of the topic needs a reset. The destination may then have records twice, or lack some." }
                 div.settings { (from().text()) (field("confirmation", "Type the name of the delivery to confirm").text()) }
             }
         }

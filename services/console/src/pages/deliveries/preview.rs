@@ -17,13 +17,13 @@ pub(super) fn render(trial: &Trial) -> Markup {
         }
         @if trial.skipped_records > 0 {
             p.note.warning {
-                "The delivery would skip " (format::counted(trial.skipped_records, "stored message")) ". Start at "
+                "The delivery would skip " (format::counted(trial.skipped_records, "stored record")) ". Start at "
                 code { "earliest" } " to deliver all."
             }
         }
         @for note in &trial.notes { p.muted { (widgets::sentence(&capitalized(note))) } }
-        @if trial.previews.is_empty() { (widgets::empty("There are no messages for a preview.")) }
-        @else { (table("Rows", ["Message", "Row"], trial.previews.iter().map(row))) }
+        @if trial.previews.is_empty() { (widgets::empty("There are no records for a preview.")) }
+        @else { (table("Rows", ["Record", "Row"], trial.previews.iter().map(row))) }
         @for TableForecast { name, columns } in &trial.tables {
             @let title = if trial.tables.len() == 1 { "Columns".to_owned() } else { format!("Columns of {name}") };
             @let is_new = columns.iter().all(|it| it.is_changed);

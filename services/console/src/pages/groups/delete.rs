@@ -20,7 +20,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     }
     let fields = html! {
         h2 { "Delete this group" }
-        p { "This deletes the group and all of its offsets. Its topics and their messages stay." }
+        p { "This deletes the group and all of its offsets. Its topics and their records stay." }
         (form::danger("Delete group"))
     };
     page(&visit, &group).body(html! { div.card { (form::post(visit.here(), fields)) } })
@@ -81,7 +81,7 @@ fn preview(visit: &Visit, target: Url, rows: Vec<(NamedPartition, Option<i64>)>)
     html! {
         p.note.warning {
             "This deletes " (count) ". If the group reads the topic again, its " code { "auto.offset.reset" }
-            " decides where it starts. The messages and the offsets in other topics stay."
+            " decides where it starts. The records and the offsets in other topics stay."
         }
         (partition_table(visit, "Offsets to delete", rows).column(offset).render())
         (form::post(target, form::danger("Delete these offsets")))

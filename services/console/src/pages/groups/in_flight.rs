@@ -22,7 +22,7 @@ const STATES: [(&str, &str, &str, Tone); 4] = [
 pub(super) async fn show(visit: Visit) -> Outcome {
     let (group, mut remarks) = (requested(&visit).await?, Remarks::default());
     let rows = in_flight::read(visit.client(), &group.name, &mut remarks).await?;
-    remarks.failures.iter().for_each(|why| visit.missing("Messages in flight", why));
+    remarks.failures.iter().for_each(|why| visit.missing("Records in flight", why));
     page(&visit, &group).refreshing().body(html! {
         div.stats {
             @for (state, label, meaning, _) in STATES {
@@ -55,7 +55,7 @@ fn table(visit: &Visit, group: &Described, rows: Vec<Row>) -> Markup {
             @if !range.member_id.is_empty() { small { (widgets::name(&range.member_id)) } }
         }
     };
-    partition_table(visit, "Messages in flight", rows)
+    partition_table(visit, "Records in flight", rows)
         .filter(|((topic, _), _)| topic.as_str())
         .column(Column::number("Offsets", offsets))
         .column(Column::new("State", state).sorted(|a, b| a.1.state.cmp(&b.1.state)))
@@ -65,6 +65,6 @@ fn table(visit: &Visit, group: &Described, rows: Vec<Row>) -> Markup {
         }))
         .column(Column::new("Held by", holder).sorted(|a, b| a.1.member_id.cmp(&b.1.member_id)))
         .column(Column::number("Content", |row: &Row| messages_link(visit, &row.0, row.1.first_offset)))
-        .empty("No messages are in flight.")
+        .empty("No records are in flight.")
         .render()
 }

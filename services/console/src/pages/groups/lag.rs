@@ -40,7 +40,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     };
     visit.part("Failing batches", added).await;
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
-    let line = history.line("Unread messages", Measure::GroupLag, &group.name);
+    let line = history.line("Unread records", Measure::GroupLag, &group.name);
     page(&visit, &group).refreshing().body(html! {
         (owner_note(&visit, &group).unwrap_or_default())
         @if let Some(cause) = lag::explain(&report) {
@@ -80,7 +80,7 @@ fn totals(group: &Described, report: &ListedGroup) -> Markup {
     let forecast = match total.drain_seconds.filter(|seconds| *seconds > 0.0) {
         Some(seconds) if seconds.is_infinite() => "not catching up".to_owned(),
         Some(seconds) => format!("caught up in {}", format::duration((seconds * 1e3) as i64)),
-        None => "unread messages".to_owned(),
+        None => "unread records".to_owned(),
     };
     let loss = total.loss_ms.map(|ms| format!("deleted in {}", format::duration(ms)));
     html! {

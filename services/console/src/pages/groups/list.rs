@@ -105,7 +105,7 @@ fn totals(rows: &[Row]) -> Markup {
         div.stats {
             (widgets::stat("Groups", format::count(rows.len()), format!("{} with members", format::count(active))))
             (widgets::stat("Need attention", optional(troubled.map(format::count)), "listed first"))
-            (widgets::stat("Lag", optional(records.map(format::count)), "unread messages"))
+            (widgets::stat("Lag", optional(records.map(format::count)), "unread records"))
             (widgets::stat("Oldest unread", optional(age_ms.map(format::duration)), "in any group"))
         }
     }

@@ -26,7 +26,7 @@ type Previewed = BTreeMap<NamedPartition, (Option<i64>, i64)>;
 /// The form offers the partitions below this number.
 const OFFERED_PARTITIONS_MAX: i32 = 1000;
 const PLACES: [(&str, &str); 6] = [
-    ("earliest", "The earliest message"),
+    ("earliest", "The earliest record"),
     ("latest", "The end"),
     ("age", "An age, such as 2h"),
     ("time", "A time, such as 2030-01-31 14:00"),
@@ -154,12 +154,12 @@ async fn preview(visit: &Visit, group: &Described) -> Result<Markup, String> {
     let content = html! {
         @if let Place::Time(ms) = place { p { "The group continues at " (visit.time(ms)) "." } }
         @if group.kind == GroupType::Share {
-            p { "In addition, all acknowledged messages after the new offset are delivered again." }
+            p { "In addition, all acknowledged records after the new offset are delivered again." }
         }
         div.stats {
-            (widgets::stat("Read again", sum(Move::repeated), "messages at most"))
-            (widgets::stat("Skipped", sum(Move::skipped), "messages at most"))
-            (widgets::stat("Lag afterwards", sum(|moved| moved.end - moved.new), "unread messages"))
+            (widgets::stat("Read again", sum(Move::repeated), "records at most"))
+            (widgets::stat("Skipped", sum(Move::skipped), "records at most"))
+            (widgets::stat("Lag afterwards", sum(|moved| moved.end - moved.new), "unread records"))
             (widgets::stat("Partitions", format::count(changed), format!("of {} change", format::count(moves.len()))))
         }
         (table(visit, &moves))

@@ -11,14 +11,14 @@ use crate::prelude::*;
 use crate::topic::Topic;
 
 const SELECTED_MAX: usize = 500;
-const CONSENT: &str = "Also copy uncommitted messages";
+const CONSENT: &str = "Also copy uncommitted records";
 
 pub(super) async fn page(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
     let (source, mut selection) = (Source::uncommitted(&visit, &topic), selection(&visit, SELECTED_MAX)?);
-    let mut page = sub_page(&visit, &topic, "Copy messages");
+    let mut page = sub_page(&visit, &topic, "Copy records");
     let survey = Box::pin(survey(source, selection.clone())).await.unwrap_or_else(|problem| {
-        visit.missing("The selected messages", problem.text);
+        visit.missing("The selected records", problem.text);
         Survey::default()
     });
     let is_submitted = visit.is_post() && !visit.param("to").is_empty();
@@ -46,12 +46,12 @@ pub(super) async fn page(visit: Visit) -> Outcome {
     };
     page.body(html! {
         p {
-            strong { (format::counted(selection.len(), "message")) " selected. " }
+            strong { (format::counted(selection.len(), "record")) " selected. " }
             "The copies have the same keys and values, and the current time. The originals stay in this topic."
         }
         @if survey.uncommitted > 0 {
             p.note.warning {
-                "The selection has " (format::counted(survey.uncommitted, "message"))
+                "The selection has " (format::counted(survey.uncommitted, "record"))
                 " of aborted or open transactions. "
                 "Copies are committed, so all consumers of the target will process them."
             }
@@ -75,7 +75,7 @@ fn source_fields(visit: &Visit, origins: &BTreeMap<String, usize>) -> Markup {
         p { "Each dead letter returns to the partition that its headers name. All groups there read it again." }
         ul {
             @for (topic, count) in origins {
-                li { (format::counted(*count, "message")) " to " strong { (widgets::name(topic)) } }
+                li { (format::counted(*count, "record")) " to " strong { (widgets::name(topic)) } }
             }
         }
         (headers_field(visit, "original"))
@@ -96,7 +96,7 @@ pub(super) fn selection(visit: &Visit, count_max: usize) -> Result<Selection, Pr
     };
     let given = Some(visit.params("message")).filter(|given| (1..=count_max).contains(&given.len()));
     let selection = given.and_then(|given| given.into_iter().map(position).collect());
-    selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {count_max} messages.")))
+    selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {count_max} records.")))
 }
 
 /// None sends dead letters back to their source.
@@ -137,6 +137,6 @@ async fn copy(source: Source<'_>, survey: &Survey, selection: &mut Selection) ->
         return Err(problem);
     }
     let notice =
-        format!("Copied {} to {}.", format::counted(count, "message"), target.unwrap_or("the source"));
+        format!("Copied {} to {}.", format::counted(count, "record"), target.unwrap_or("the source"));
     visit.done(source.topic.url(visit), notice)
 }

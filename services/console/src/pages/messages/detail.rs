@@ -69,9 +69,9 @@ async fn neighbour(visit: &Visit) -> Outcome {
     match scan.rows.first() {
         Some(row) => visit.redirect(url(row.offset)),
         None if scan.unread() == 0 && visit.missing_parts().is_empty() => {
-            visit.done(url(offset), format!("Partition {partition} has no {side} message."))
+            visit.done(url(offset), format!("Partition {partition} has no {side} record."))
         }
-        None => Err(Problem::unavailable(format!("The {side} messages could not be read."))),
+        None => Err(Problem::unavailable(format!("The {side} records could not be read."))),
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn download(visit: Visit) -> Outcome {
     let load = async {
         let (detail, mut decoder) = Detail::load(&visit).await?;
         let bytes = workers::run(&visit, move || detail.file(&mut decoder)).await?;
-        bytes.ok_or_else(|| Problem::not_found("This part of the message is null or does not exist."))
+        bytes.ok_or_else(|| Problem::not_found("This part of the record is null or does not exist."))
     };
     let name = ["topic", "partition", "offset", "part"].map(|name| visit.param(name)).join("-");
     let name = if name.ends_with(".json") { name } else { name + ".bin" };
@@ -154,7 +154,7 @@ impl Detail {
         if is_inline {
             return page::fragment(html! { (page::missing_note(visit)) (body) });
         }
-        sub_page(visit, topic, &format!("Message {}", record.offset)).script(CONTROLS_SCRIPT).body(body)
+        sub_page(visit, topic, &format!("Record {}", record.offset)).script(CONTROLS_SCRIPT).body(body)
     }
 
     fn toolbar(&self, is_inline: bool) -> Markup {
@@ -277,10 +277,10 @@ impl Detail {
 
 fn explanation(state: Uncommitted) -> Markup {
     widgets::sentence(match state {
-        Uncommitted::Aborted => "Consumers with `read_committed` never receive this message.",
+        Uncommitted::Aborted => "Consumers with `read_committed` never receive this record.",
         Uncommitted::Open => {
             "Its transaction or an earlier one is open, so it may end as aborted. Consumers with `read_committed` have \
-             not received this message."
+             not received this record."
         }
     })
 }

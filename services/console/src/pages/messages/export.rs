@@ -69,7 +69,7 @@ impl File<'_> {
     /// Returns whether the file has all of them.
     async fn add_results(&mut self) -> Result<bool, Problem> {
         if self.query.start == Start::Tail {
-            return Err(Problem::invalid("Select the messages of the live tail that you want to download."));
+            return Err(Problem::invalid("Select the records of the live tail that you want to download."));
         }
         let layout = Arc::clone(&self.layout);
         let content = Arc::new(move |record: &Record, decoder: &mut Decoder| {

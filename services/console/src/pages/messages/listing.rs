@@ -127,7 +127,7 @@ impl Listing<'_> {
                     }
                     @if self.shows_positions { (self.actions()) }
                 }
-                div.scroll tabindex="0" role="group" aria-label="Messages" {
+                div.scroll tabindex="0" role="group" aria-label="Records" {
                     table {
                         thead { tr {
                             @if self.shows_positions {
@@ -141,7 +141,7 @@ impl Listing<'_> {
                         (rows)
                     }
                 }
-                (widgets::empty(if query.start == Start::Tail { "No new messages yet." } else { "No messages." }))
+                (widgets::empty(if query.start == Start::Tail { "No new records yet." } else { "No records." }))
                 div.row.pager { (progress.link()) }
             }
         }
@@ -155,7 +155,7 @@ impl Listing<'_> {
                 div.panel {
                     button formaction=(export.clone().with("as", "jsonl")) { "JSON lines" }
                     button formaction=(export.with("as", "csv")) { "CSV" }
-                    small { "The selected messages, or else the first " (format::count(export::MESSAGES_MAX)) " results" }
+                    small { "The selected records, or else the first " (format::count(export::MESSAGES_MAX)) " results" }
                 }
             }
             button id="copy" { "Copy to a topic" }

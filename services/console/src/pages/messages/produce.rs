@@ -62,7 +62,7 @@ pub(super) async fn page(visit: Visit) -> Outcome {
         "" => Draft::default(),
         _ => Box::pin(Draft::of_message(&visit, &topic)).await?,
     };
-    let page = sub_page(&visit, &topic, "Produce a message");
+    let page = sub_page(&visit, &topic, "Produce a record");
     let mut warnings = Vec::new();
     let mut problem = None;
     let wants_sample = !visit.param("sample").is_empty();
@@ -140,8 +140,7 @@ impl Draft {
         let mut draft = Draft::default();
         if selected.uncommitted.is_some() {
             draft.notes.push(
-                "The original belongs to an aborted or open transaction. The new message is committed."
-                    .into(),
+                "The original belongs to an aborted or open transaction. The new record is committed.".into(),
             );
         }
         // Otherwise a changed key must select its own partition.
@@ -157,7 +156,7 @@ impl Draft {
                 size_bytes += decoded.content.len();
                 if size_bytes > EDITED_BYTES_MAX || record.headers.len() > HEADERS_MAX {
                     return Err(Problem::invalid(
-                        "This message is too large to edit. You can copy it to a topic.",
+                        "This record is too large to edit. You can copy it to a topic.",
                     ));
                 }
                 let (encoding, text) =
@@ -264,7 +263,7 @@ async fn produce(
     } else {
         visit.here()
     };
-    visit.done(next, format!("Produced the message to partition {partition} at offset {offset}.")).map(Some)
+    visit.done(next, format!("Produced the record to partition {partition} at offset {offset}.")).map(Some)
 }
 
 fn message(visit: &Visit, schemas: &mut Schemas) -> Result<Message, String> {

@@ -94,7 +94,7 @@ impl Progress {
                         (format::bytes(bytes)) " read, limit " (format::bytes(self.limit_bytes))
                     }
                 } @else {
-                    strong { (format::counted(found, "message")) }
+                    strong { (format::counted(found, "record")) }
                     @if self.unread > 0 { span.muted { "up to " (format::count(self.unread)) " more" } }
                 }
                 @match self.state {

@@ -33,12 +33,12 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let fields = html! {
         ol {
             li { "Stop the producers and consumers of these topics at the source." }
-            li { "Start the cut-over. It waits until all messages and offsets are copied, or else changes nothing." }
+            li { "Start the cut-over. It waits until all records and offsets are copied, or else changes nothing." }
             li { "The topics become writable here. Start their clients with the address of this cluster." }
         }
         (form::Field::new(&visit, "topic", "Topics").select(&topics))
         (form::Field::new(&visit, "lost", "The source is lost")
-            .hint("Skips the checks. Messages that were not copied yet are lost.")
+            .hint("Skips the checks. Records that were not copied yet are lost.")
             .checkbox())
         (form::confirmation(name))
         (form::danger("Cut over"))

@@ -32,7 +32,7 @@ pub(super) fn advice(kind: ProblemKind) -> Advice {
 
 pub(super) const DELIVERIES_FAIL: Advice = Advice {
     title: "Deliveries are failing",
-    remedy: "Correct the cause. A delivery then continues by itself. Until then, its messages wait in the topic for as \
+    remedy: "Correct the cause. A delivery then continues by itself. Until then, its records wait in the topic for as \
              long as retention keeps them.",
     command: "weir delivery describe NAME",
     button: None,
@@ -162,7 +162,7 @@ pub(super) const ABSENT_VOTERS: Advice = Advice {
 };
 
 pub(super) const IDLE_GROUPS: Advice = Advice {
-    title: "Groups without members have unread messages",
+    title: "Groups without members have unread records",
     remedy: "Start the consumers of a group, or delete the group if it is no longer used.",
     command: "",
     button: None,

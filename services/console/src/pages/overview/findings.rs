@@ -180,7 +180,7 @@ fn unclean_election(visit: &Visit, reports: &[&Report]) -> Markup {
     });
     html! {
         @if let Some(partition) = first {
-            p { "If no in-sync replica can be recovered, this command elects another one, which can lose messages:" }
+            p { "If no in-sync replica can be recovered, this command elects another one, which can lose records:" }
             (widgets::command(filled_in("weir partition elect unclean NAME", &partition)))
         } @else {
             p { "No running broker has a replica of these partitions." }

@@ -182,7 +182,7 @@ pub(super) async fn sample(visit: Visit) -> Outcome {
         .filter(|it| it.allows(Operation::Write) && unqualified(subject.name) == subject.name);
     match sample {
         Ok(sample) => subject.page().body(html! {
-            p { "A message that is valid for version " (found.version) "." }
+            p { "A record that is valid for version " (found.version) "." }
             (text::block(&json::pretty(&sample)))
             @if let Some(topic) = topic {
                 (widgets::button(topic.url(&visit).segment("produce").with("sample", "on"), "Edit and produce it"))

@@ -18,7 +18,7 @@ pub(super) async fn create(visit: Visit) -> Outcome {
         (field("replicas", "Replication factor").hint(default).number())
         div.field {
             (controls::fields(&visit, "retention.ms", "Retention", ""))
-            small { "How long the topic keeps messages. " (default) }
+            small { "How long the topic keeps records. " (default) }
         }
         (field("cleanup", "Cleanup").select(&policies))
         (field("settings", "Other settings").hint("One per line, such as `retention.bytes=10 GB`").area())
@@ -47,7 +47,7 @@ fn settings(visit: &Visit) -> Result<Vec<(&str, String)>, Problem> {
     if visit.param("cleanup") == "compact"
         && settings.iter().any(|(name, ms)| *name == "retention.ms" && ms != "-1")
     {
-        return Err(Problem::invalid("A retention applies only if the cleanup also deletes old messages."));
+        return Err(Problem::invalid("A retention applies only if the cleanup also deletes old records."));
     }
     let of_fields = settings.len();
     for line in visit.param("settings").lines().filter(|line| !line.trim().is_empty()) {
@@ -71,7 +71,7 @@ pub(super) async fn add_partitions(visit: Visit) -> Outcome {
     let fields = html! {
         p.note.warning {
             "Partitions cannot be removed. Producers will send many keys to other partitions than before, "
-            "so consumers may read new messages of a key before older ones."
+            "so consumers may read new records of a key before older ones."
         }
         (Field::new(&visit, "partitions", "New number of partitions").hint(current).required().number())
         (form::submit("Add partitions"))
@@ -89,7 +89,7 @@ pub(super) async fn delete(visit: Visit) -> Outcome {
     let uses = uses(&visit, &topic, "topic delete").await?;
     let fields = html! {
         p.note.bad {
-            "This deletes " strong { (topic.name.as_str()) } " with all messages in its "
+            "This deletes " strong { (topic.name.as_str()) } " with all records in its "
             (format::counted(topic.partitions.len(), "partition")) ". It cannot be undone."
         }
         (uses)

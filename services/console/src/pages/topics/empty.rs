@@ -40,17 +40,17 @@ pub(super) async fn page(visit: Visit) -> Outcome {
     }
     let fields = html! {
         p.note.bad {
-            "This deletes " strong { (format::counted(messages, "message")) } " in "
+            "This deletes " strong { (format::counted(messages, "record")) } " in "
             @if visit.param("partition").is_empty() { (format::counted(indexes.len(), "partition")) } @else { (subject) }
             " of " strong { (topic.name.as_str()) } ", even if groups have not read them. It cannot be undone."
         }
         (uses)
-        p { "The topic, its settings, and messages that arrive from now on stay." }
+        p { "The topic, its settings, and records that arrive from now on stay." }
         (form::hidden("partition", visit.param("partition")))
         (form::hidden("topic-id", topic.id))
         (form::hidden("offsets", offsets.join(" ")))
         (form::confirmation(&topic.name))
-        (form::danger("Delete messages"))
+        (form::danger("Delete records"))
     };
     let submit = async {
         visit.confirm(&topic.name)?;
@@ -63,7 +63,7 @@ pub(super) async fn page(visit: Visit) -> Outcome {
             .filter(|before| before.keys().all(|it| indexes.binary_search(it).is_ok()));
         let before = before.ok_or_else(|| Problem::invalid("The offsets are not valid."))?;
         topics::delete_records(visit.client(), &topic.name, &before).await?;
-        visit.done(topic.url(&visit).segment("partitions"), "Deleted the messages.")
+        visit.done(topic.url(&visit).segment("partitions"), "Deleted the records.")
     };
     page.form(fields, submit).await
 }

@@ -18,7 +18,7 @@ use crate::workers;
 
 const FIGURES: [(&str, Measure, Unit); 4] = [
     ("Size", Measure::TopicSizeBytes, Unit::Bytes),
-    ("Messages in", Measure::TopicRecordsIn, Unit::RecordsPerSecond),
+    ("Records in", Measure::TopicRecordsIn, Unit::RecordsPerSecond),
     ("Bytes in", Measure::TopicBytesIn, Unit::BytesPerSecond),
     ("Bytes out", Measure::TopicBytesOut, Unit::BytesPerSecond),
 ];
@@ -65,7 +65,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         (table)
         @if !is_counted {
             p.muted {
-                "Messages are counted if the topics that match the filter have at most "
+                "Records are counted if the topics that match the filter have at most "
                 (format::counted(COUNTED_PARTITIONS_MAX, "partition")) "."
             }
         }
@@ -85,7 +85,7 @@ async fn with_counts(visit: &Visit, mut rows: Vec<Row>) -> (Vec<Row>, bool) {
         return (rows, false);
     }
     // Loads the addresses of the leaders.
-    visit.part("Numbers of messages", visit.client().metadata(Some(&[]))).await;
+    visit.part("Numbers of records", visit.client().metadata(Some(&[]))).await;
     let counts = summary::count(visit, partitions).await;
     for row in &mut rows {
         row.count = counts.get(&row.name).copied().unwrap_or_default();
@@ -162,7 +162,7 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
                 .sorted(|a, b| a.replicas.cmp(&b.replicas))
                 .secondary(),
         )
-        .column(Column::number("Messages", messages).sorted(|a, b| a.count.messages.cmp(&b.count.messages)));
+        .column(Column::number("Records", messages).sorted(|a, b| a.count.messages.cmp(&b.count.messages)));
     for (index, (label, _, unit)) in FIGURES.into_iter().enumerate() {
         let cell = move |row: &Row| figure(row.figures[index], unit, row.is_partial);
         table = table.column(

@@ -69,7 +69,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         (chart::ranges(&visit))
         div.charts {
             (chart::render(&visit, "Traffic", Unit::BytesPerSecond, &traffic))
-            (chart::render(&visit, "Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
+            (chart::render(&visit, "Records", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
         }
         (table(&visit, &topic, rows.collect()))
         @if sizes.is_empty() {

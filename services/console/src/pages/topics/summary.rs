@@ -32,7 +32,7 @@ pub(super) async fn count(visit: &Visit, partitions: Vec<(i32, NamedPartition)>)
         Ok::<_, AdminError>((starts, node.list_offsets(&keys, LATEST, false).await?))
     };
     let responses =
-        join_all(by_leader.into_iter().map(|led| visit.part("Numbers of messages", read(led)))).await;
+        join_all(by_leader.into_iter().map(|led| visit.part("Numbers of records", read(led)))).await;
     let mut counts: BTreeMap<Str, Count> = BTreeMap::new();
     for (starts, ends) in responses.into_iter().flatten() {
         for (key, end) in ends {
@@ -65,7 +65,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
             (false, true) => "up to ",
             (false, false) => "",
         };
-        facts.push(format!("{bound}{}", format::counted(count.messages, "message")));
+        facts.push(format!("{bound}{}", format::counted(count.messages, "record")));
     }
     if let Some(bytes) = history.latest(Measure::TopicSizeBytes).get(&topic.name) {
         let is_whole = topic.partitions.iter().all(|it| history.has_broker(it.leader_id));

@@ -32,7 +32,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     };
     let fields = html! {
         (widgets::facts(facts))
-        p { "Consumers with " code { "read_committed" } " will skip the messages of this transaction. " (effect) }
+        p { "Consumers with " code { "read_committed" } " will skip the records of this transaction. " (effect) }
         (form::danger("Abort transaction"))
     };
     let page = visit.page("Abort a transaction").crumb("Transactions", visit.url("/transactions"));
