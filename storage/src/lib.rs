@@ -41,8 +41,8 @@ pub use deletion::Authority;
 pub use log::{
     AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
     Depth, Flush, FoundTimestamp, Gap, HeldSegment, Hold, IntactRange, LeaderBatch, ListedBatch, Log,
-    LogConfig, LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder, RemotePart,
-    Retention, Slice, first_record,
+    LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder,
+    RemotePart, Retention, Slice, first_record,
 };
 pub use log_dirs::{CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError};
 pub use meta_properties::MetaProperties;

@@ -72,7 +72,7 @@ pub use open::{LogFiles, OpenError};
 pub use patch::Patch;
 pub use read::{Read, ReadError, ReadLimits, Slice};
 pub use retention::Retention;
-pub use tiered::{ClosedSegment, Remainder, RemotePart};
+pub use tiered::{ClosedSegment, LogEnd, Remainder, RemotePart};
 
 /// The settings of a log, named after Kafka's configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 //!   leader of partition 0 of __consumer_offsets    topics and settings, topic entries, deleted topics
 //!   leader of any of its partitions                the committed offsets of that shard
 //!   leader of a compacted partition                its log, if the topic has a backup or is __consumer_offsets
-//!   every broker                                   how far the logs that it leads are copied
+//!   every broker                                   how far the logs that it leads are copied; its bundles
 //! ```
 //!
 //! The topic id of `__consumer_offsets` is the cluster's *lineage*. It distinguishes the cluster from an earlier or
@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** a broker never changes or deletes an object of another lineage.
 
+mod bundles;
 mod cluster_state;
 mod compacted_log;
 mod compacted_logs;
@@ -43,6 +44,7 @@ use tiered::{Layout, RemoteError, RemoteStore};
 use tokio::sync::Notify;
 
 use crate::tiering::{check_store, lineage};
+use group_offsets::Turn;
 pub(crate) use schemas_topic::enable_schemas_backup;
 use topic_dirs::TopicDirs;
 
@@ -108,6 +110,7 @@ pub(crate) async fn run(context: &BackupContext<'_>) {
     tokio::join!(
         keep_cluster(context),
         keep_offsets(context),
+        bundles::run(context),
         compacted_logs::run(context),
         progress::run(context)
     );
@@ -187,7 +190,7 @@ async fn save_cluster(
 }
 
 async fn keep_offsets(context: &BackupContext<'_>) {
-    let mut writers = BTreeMap::new();
+    let (mut writers, mut last_written) = (BTreeMap::new(), -1);
     let mut saving = Warning::new("cannot back up the offsets of groups");
     loop {
         let limit_ms = match context.logs.configs(&context.logs.metadata.applied()).value(COPY_DELAY) {
@@ -201,15 +204,23 @@ async fn keep_offsets(context: &BackupContext<'_>) {
         writers.retain(|term, _| terms.contains(term));
         let mut result =
             if terms.is_empty() { Ok(()) } else { check_store(context.logs, &image).await.map(drop) };
-        let terms = if result.is_ok() { terms } else { Vec::new() };
+        let mut terms = if result.is_ok() { terms } else { Vec::new() };
+        let mut turn = Turn::Always;
+        if limit_ms.is_some() && image.features.has_weir_formats_3() {
+            turn = Turn::Open;
+            terms.sort_by_key(|term| (term.partition <= last_written, term.partition));
+        }
         for term in terms {
             let (keys, shard) = (context.keys(term), term.partition);
             let new = || Writers {
                 newest: BackupWriter::new(keys.offsets(shard)),
                 history: HistoryWriter::new(keys.share_history(shard)),
             };
-            result =
-                result.and(group_offsets::save(context, term, writers.entry(term).or_insert_with(new)).await);
+            let own = writers.entry(term).or_insert_with(new);
+            result = result.and(group_offsets::save(context, term, own, &mut turn).await);
+        }
+        if let Turn::TakenBy(shard) = turn {
+            last_written = shard;
         }
         saving.report(result.inspect(|()| context.succeeded(OFFSETS)));
     }

@@ -5,6 +5,7 @@
 //! the deletion are one disk job, so no truncation comes between them.
 
 mod backup;
+mod bundles;
 mod checks;
 mod objects;
 
@@ -38,8 +39,9 @@ pub(super) struct Tiers {
     /// The local data that the bucket has too, and the closed segments that it lacks.
     copied_bytes: u64,
     uncopied: Remainder,
-    /// When the oldest record that the bucket lacks was appended.
+    /// When the oldest record was appended that no segment in the bucket has, and the oldest that no bundle has either.
     uncopied_since_ms: Option<i64>,
+    unsaved_since_ms: Option<i64>,
     /// What the log's directory says: whether it is rightly empty, and where it ends then. None until it was written.
     noted_empty: Option<Option<Offset>>,
     error: Option<String>,
@@ -93,6 +95,7 @@ impl Tiers {
             copied_bytes: 0,
             uncopied: Remainder::default(),
             uncopied_since_ms: None,
+            unsaved_since_ms: None,
             noted_empty: None,
             error: None,
             backup_set_aside_bytes: 0,
@@ -193,7 +196,7 @@ impl Partition {
             uncopied_bytes: local_bytes.saturating_sub(state.tiers.copied_bytes),
             uncopied_segments: state.tiers.uncopied.closed_segments,
             uncopied_closed_bytes: state.tiers.uncopied.closed_bytes,
-            uncopied_since_ms: state.tiers.uncopied_since_ms,
+            uncopied_since_ms: state.tiers.unsaved_since_ms,
             copy_delay_ms_max: state.tiering().filter(|t| t.copies).and_then(|t| t.copy_delay_ms_max),
             set_aside_bytes: manifest.abandoned.iter().map(|(segment, _)| segment.size_bytes).sum(),
             copied_end: manifest.segments.last().map(|last| Offset(last.end_offset)),
@@ -295,15 +298,18 @@ impl Partition {
 
     /// Measures the local data from `copied_end` on, and stores the result for `remote_status`.
     pub async fn measure_uncopied(self: &Arc<Self>, copied_end: Offset) -> io::Result<Remainder> {
+        let saved_end = Offset(self.remote().map_or(0, |remote| remote.saved_end()));
         self.inspect(move |partition, fs, log| {
             let uncopied = log.remainder(fs, copied_end)?;
             let since_ms = log.first_appended_ms(fs, copied_end)?;
+            let unsaved_since_ms =
+                if saved_end > copied_end { log.first_appended_ms(fs, saved_end)? } else { since_ms };
             let mut state = partition.state();
             let has_deadline =
                 state.tiering().is_some_and(|tiering| tiering.copies && tiering.copy_delay_ms_max.is_some());
             log.keep_append_times_from(has_deadline.then_some(copied_end));
             let tiers = &mut state.tiers;
-            tiers.uncopied_since_ms = since_ms;
+            (tiers.uncopied_since_ms, tiers.unsaved_since_ms) = (since_ms, unsaved_since_ms);
             (tiers.copied_bytes, tiers.uncopied) = (log.size_bytes() - uncopied.bytes, uncopied);
             Ok(uncopied)
         })
@@ -331,7 +337,7 @@ impl Partition {
         self.inspect(move |_, fs, log| log.closed_part(fs, offsets)).await
     }
 
-    /// When the oldest record that the bucket lacked at the last measurement was appended.
+    /// When the oldest record that the segments in the bucket lacked at the last measurement was appended.
     pub fn uncopied_since_ms(&self) -> Option<i64> {
         self.state().tiers.uncopied_since_ms
     }

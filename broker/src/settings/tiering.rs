@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use host::Instant;
 use storage::Retention;
 
 /// A limit that is derived from another setting.
@@ -27,6 +28,8 @@ pub struct Tiering {
 pub struct LogBackup {
     /// The time between two copies.
     pub interval: Duration,
+    /// `weir.remote.copy.max.delay.ms` is set.
+    pub has_copy_delay: bool,
     /// `weir.remote.restored.from` is set, so every leader loads its log from the bucket.
     pub is_restored: bool,
 }
@@ -38,6 +41,16 @@ impl LogBackup {
     pub fn interval(regular: Duration, copy_delay_ms_max: Option<i64>) -> Duration {
         let limited = copy_delay_ms_max.map(|ms| Duration::from_millis(ms.unsigned_abs() / 2));
         limited.unwrap_or(regular).min(regular).max(LogBackup::INTERVAL_MIN)
+    }
+
+    /// The time until the next copy. The logs of a broker are copied together, so that they share their requests.
+    pub fn until_next(interval: Duration, now: Instant) -> Duration {
+        interval - Duration::from_nanos((now.since_start().as_nanos() % interval.as_nanos()) as u64)
+    }
+
+    /// How long a bundle waits for the records of the other logs.
+    pub fn gathering(interval: Duration) -> Duration {
+        interval / 8
     }
 
     /// Compaction leaves younger records alone, so that the backup usually gets them first.

@@ -55,6 +55,14 @@ pub struct ClosedSegment {
     pub compacted_to: i64,
 }
 
+/// The end of a log at one moment. A copy can end there although no segment does.
+#[derive(Clone, Debug)]
+pub struct LogEnd {
+    pub offset: Offset,
+    pub producer_snapshot: Bytes,
+    pub last_crc: Option<u32>,
+}
+
 /// A segment from the bucket that will precede the first local one. The log is not locked while it is written.
 #[derive(Debug)]
 pub struct EarlierSegment {
@@ -203,6 +211,24 @@ impl Log {
             }
         }
         Ok(parts)
+    }
+
+    /// The batches with these offsets, without a producer snapshot. None unless they are stable and in one segment.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn stable_part(&mut self, fs: &Fs, offsets: Range<Offset>) -> io::Result<Option<ClosedSegment>> {
+        let at = self.segment_of(offsets.start.0);
+        let upper = self.last_stable_offset().min(Offset(self.end_of_segment(at)));
+        if offsets.is_empty() || offsets.end > upper || offsets.start.0 < self.local_log_start_offset {
+            return Ok(None);
+        }
+        self.part_of(fs, at, offsets).map(Some)
+    }
+
+    /// The number of marks that the append times from an offset on need.
+    pub fn append_mark_count(&self, from: Offset) -> usize {
+        self.append_times.earliest(from..self.log_end_offset()).len()
     }
 
     /// The batches of one segment that are in `offsets`, without a producer snapshot.

@@ -93,9 +93,8 @@ impl BackupKeys {
         format!("{}/offsets-{shard}", self.dir)
     }
 
-    pub fn is_offsets(&self, key: &str) -> bool {
-        let shard = key.strip_prefix(&self.dir).and_then(|file| file.strip_prefix("/offsets-"));
-        shard.is_some_and(|shard| shard.parse::<i32>().is_ok())
+    pub(crate) fn shard_of_offsets(&self, key: &str) -> Option<i32> {
+        key.strip_prefix(&self.dir)?.strip_prefix("/offsets-")?.parse().ok()
     }
 
     pub fn cluster_history(&self) -> History {
@@ -112,13 +111,12 @@ impl BackupKeys {
 
     /// The shard, if the object has records of its log.
     pub(crate) fn shard_of_records(&self, key: &str) -> Option<i32> {
-        key.strip_suffix(".log")?
-            .strip_prefix(&self.dir)?
-            .strip_prefix("/log/")?
-            .split_once('/')?
-            .0
-            .parse()
-            .ok()
+        self.shard_of_log(key.strip_suffix(".log")?)
+    }
+
+    /// The shard, if the key is that of a generation of its log, or below one.
+    pub(crate) fn shard_of_log(&self, key: &str) -> Option<i32> {
+        key.strip_prefix(&self.dir)?.strip_prefix("/log/")?.split_once('/')?.0.parse().ok()
     }
 
     pub fn progress_dir(&self) -> String {
@@ -196,6 +194,9 @@ pub struct SavedTopic {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffsets {
     pub groups: BTreeMap<String, SavedGroup>,
+    /// Newer committed offsets may be only in the backup of the shard's log. False below `weir.version` 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_lag: bool,
 }
 
 impl State for GroupOffsets {
@@ -285,6 +286,15 @@ impl<S: State> BackupWriter<S> {
             self.stored = Some(read_for_update(bucket, &self.key).await?);
         }
         Ok(self.stored.as_ref().and_then(|(backup, _)| Some(&backup.as_ref()?.state)))
+    }
+
+    /// Whether the stored backup is known to be damaged, or that of an earlier leader.
+    pub fn must_be_replaced(&self, leader_epoch: i32) -> bool {
+        self.stored.as_ref().is_some_and(|(stored, condition)| {
+            stored
+                .as_ref()
+                .map_or(*condition != Condition::Absent, |stored| stored.leader_epoch < leader_epoch)
+        })
     }
 
     /// Fails if the stored backup is known to be that of a later leader.

@@ -7,6 +7,7 @@
 mod aborts;
 pub mod backup;
 pub mod batch_actions;
+pub mod bundles;
 mod cache;
 mod counters;
 mod document;
@@ -33,8 +34,8 @@ pub use layout::{Layout, PartitionKeys, segment_name};
 pub use manifest::{DiscardRequest, LocalView, Manifest, Paging, RemoteSegment, SetAside, Validity};
 pub use manifest_writer::{ManifestWriter, Survey};
 pub use remote_log::{
-    Broken, CacheDir, CachedBlock, FindError, Flaw, FlawKind, RemoteLog, Rewritten, Run, Scope, Sources,
-    TimeQuery, Uploaded, missing_in,
+    Broken, BundleOptions, Bundling, CacheDir, CachedBlock, FindError, Flaw, FlawKind, RemoteLog, Rewritten,
+    Run, Scope, Sources, TimeQuery, Uploaded, missing_in,
 };
 pub use remote_store::{RemoteStore, TransferLimits};
 pub use replica::Replica;

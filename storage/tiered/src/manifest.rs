@@ -17,6 +17,7 @@ use bucket::{Bucket, Version};
 use serde::{Deserialize, Serialize};
 use storage::{HeldSegment, Hold, Retention};
 
+use crate::bundles::Stamp;
 use crate::document::Document;
 use crate::error::RemoteError;
 
@@ -51,6 +52,9 @@ pub struct Manifest {
     /// Only in the backup of a compacted log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
+    /// Pieces in bundles do not count if they have a lower stamp. None below `weir.version` 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bundle_fence: Option<Stamp>,
     /// Which entries were in pages when the manifest was read or written.
     #[serde(skip)]
     pub pages: Paging,

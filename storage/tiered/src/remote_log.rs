@@ -1,5 +1,6 @@
 //! One partition in the bucket, as one broker sees it.
 
+mod bundled;
 mod check;
 mod download;
 mod find;
@@ -23,6 +24,7 @@ use crate::manifest::{Manifest, RemoteSegment, pages};
 use crate::remote_store::RemoteStore;
 use crate::segment_index::SegmentIndex;
 
+pub use bundled::{BundleOptions, Bundling};
 pub use download::CacheDir;
 pub use find::{FindError, TimeQuery};
 pub use mend::{Broken, Rewritten, Run, Sources, missing_in};

@@ -9,6 +9,7 @@ use host::{Host, Instant, Mutex};
 use storage::BatchFile;
 use tokio::sync::Semaphore;
 
+use crate::bundles::{Catalog, Queue};
 use crate::cache::Cache;
 use crate::layout::Layout;
 use crate::segment_index::SegmentIndex;
@@ -22,6 +23,9 @@ const USED_BLOCK_BYTES_MAX: u64 = 64 << 20;
 
 /// The memory for the checks of segments in the bucket.
 const CHECK_BYTES_MAX: usize = 64 << 20;
+
+/// The logs that are read for a bundle at the same time. They do not wait behind the uploads of large segments.
+const PIECE_READS_MAX: usize = 8;
 
 /// The limits that can change while a broker runs.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +42,9 @@ pub struct RemoteStore {
     pub last_backups: crate::backup::LastBackups,
     pub bucket: Bucket,
     pub layout: Layout,
+    pub bundles: Catalog,
+    pub(crate) queue: Queue,
+    pub(crate) piece_reads: Semaphore,
     pub(crate) host: Host,
     pub(crate) blocks: Arc<Cache<BatchFile>>,
     pub(crate) indexes: Arc<Cache<SegmentIndex>>,
@@ -71,10 +78,14 @@ impl RemoteStore {
             bytes_per_second: AtomicU64::new(u64::MAX),
             free_at: Mutex::new(host.clock().now()),
         };
+        let layout = Layout::new(cluster_id);
         RemoteStore {
+            bundles: Catalog::new(&bucket, &layout),
+            queue: Queue::default(),
+            piece_reads: Semaphore::new(PIECE_READS_MAX),
             bucket,
             last_backups: Default::default(),
-            layout: Layout::new(cluster_id),
+            layout,
             host: host.clone(),
             blocks: Cache::new(host, 0, USED_BLOCK_BYTES_MAX),
             indexes: Cache::new(host, INDEX_BYTES_MAX, u64::MAX),

@@ -7,6 +7,7 @@
 //!
 //! **Invariant:** the objects of the source partition are only read.
 
+mod bundled;
 mod copy;
 mod cut;
 mod listing;
@@ -17,6 +18,8 @@ mod point_offsets;
 mod sources;
 mod stored;
 
+use std::sync::Arc;
+
 use bucket::{Bucket, Condition, StoreError};
 use protocol::Uuid;
 use protocol::calendar::in_utc;
@@ -24,6 +27,7 @@ use protocol::ids::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::Generations;
+use crate::bundles::Catalog;
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::{Layout, PartitionKeys};
@@ -139,6 +143,9 @@ pub struct Receipt {
     /// Transactions are aborted because the index with their outcome is lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_doubtful_transactions: bool,
+    /// Where the source's records in the bucket end. None in a stored receipt, because a running source continues.
+    #[serde(skip)]
+    pub source_end: Option<i64>,
 }
 
 impl Document for Receipt {
@@ -159,13 +166,19 @@ impl Receipt {
 }
 
 impl Plan {
-    /// Plans to restore every record that the bucket has. It checks that the objects exist.
-    pub async fn all(bucket: &Bucket, source: &Source, partition: i32) -> Result<Plan, RemoteError> {
+    /// Plans to restore every record that the bucket has. It checks that the objects exist. The catalog is that of the
+    /// source's cluster.
+    pub async fn all(
+        bucket: &Bucket,
+        catalog: &Arc<Catalog>,
+        source: &Source,
+        partition: i32,
+    ) -> Result<Plan, RemoteError> {
         let Source { dir, selection, .. } = source;
         let stored = if source.is_compacted {
-            log_copies::whole_generation(bucket, &dir.generations(partition), *selection).await?
+            log_copies::whole_generation(bucket, catalog, &dir.generations(partition), *selection).await?
         } else {
-            Stored::checked(bucket, &dir.partition(partition), *selection).await?
+            Stored::checked(bucket, catalog, &dir.partition(partition), *selection).await?
         };
         Ok(Plan { stored })
     }
@@ -204,6 +217,7 @@ impl Plan {
             undone_transactions: tail.map_or(0, |tail| tail.undone),
             has_transactions: blueprint.has_transactions,
             gaps: self.gaps(),
+            source_end: self.stored.source_end,
             may_lack_records: tail.is_some_and(|tail| tail.may_lack_records),
             uncopied: self.stored.uncopied(),
             has_set_aside: self.stored.has_set_aside,
@@ -246,12 +260,14 @@ impl Plan {
                 Err(error @ (RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Damaged { .. }))
                     if attempts < ATTEMPTS_MAX && plan.stored.tail.is_none() =>
                 {
-                    let newer = Stored::unchecked(bucket, &copy.from, source.selection).await?.manifest;
+                    let catalog = Arc::new(Catalog::new(bucket, &source.dir.layout));
+                    let Stored { manifest: newer, bundled, .. } =
+                        Stored::unchecked(bucket, &catalog, &copy.from, source.selection).await?;
                     // A purged topic has no manifest.
                     if newer == plan.stored.manifest || newer == Manifest::default() {
                         return Err(error);
                     }
-                    (plan.stored.manifest, attempts) = (newer, attempts + 1);
+                    (plan.stored.manifest, plan.stored.bundled, attempts) = (newer, bundled, attempts + 1);
                 }
                 result => break result?,
             }

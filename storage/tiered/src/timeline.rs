@@ -6,10 +6,12 @@ use protocol::batch::{BatchHeader, batches};
 use serde::{Deserialize, Serialize};
 use storage::{AppendMark, AppendTime};
 
+/// From an offset on: whether the time is a delay after the batch's timestamp, and the time.
+pub(crate) type Mark = (i64, bool, i64);
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
-    /// From each offset on: whether the time is a delay after the batch's timestamp, and the time.
-    marks: Vec<(i64, bool, i64)>,
+    marks: Vec<Mark>,
     /// For each block: when its last batch was appended, and whether it has batches of transactions.
     blocks: Vec<(i64, bool)>,
     /// The number of records, without those whose batch has a delete horizon.
@@ -25,7 +27,15 @@ impl Timeline {
             AppendTime::After { ms } => (mark.from.0, true, ms),
             AppendTime::At { ms } => (mark.from.0, false, ms),
         };
-        Timeline { marks: marks.iter().map(mark).collect(), ..Timeline::default() }
+        Timeline::of_marks(marks.iter().map(mark).collect())
+    }
+
+    pub(crate) fn of_marks(marks: Vec<Mark>) -> Timeline {
+        Timeline { marks, ..Timeline::default() }
+    }
+
+    pub(crate) fn into_marks(self) -> Vec<Mark> {
+        self.marks
     }
 
     /// Adds the next block, whose batches are intact.

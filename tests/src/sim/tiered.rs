@@ -8,6 +8,7 @@
 
 pub mod ledger;
 pub mod requests;
+pub mod restored;
 pub mod workload;
 
 /// The setting that gives the brokers of a `Cluster` its store.

@@ -2,6 +2,8 @@
 //!
 //! While one intact copy exists, no acknowledged record is lost or changed, no aborted record appears, and the replicas
 //! end up equal. Broker 11 is the preferred leader of all topics.
+//!
+//! With a copy delay, most rounds harm a bundle, and a restore must also have every record after each round.
 
 mod harm;
 mod topics;
@@ -46,6 +48,11 @@ const FREQUENT_CHECKPOINTS: &[(&str, &str)] = &[
     ("log.flush.offset.checkpoint.interval.ms", "1000"),
     ("log.flush.start.offset.checkpoint.interval.ms", "1000"),
 ];
+const COPY_DELAY: &[(&str, &str)] = &[
+    ("weir.remote.copy.max.delay.ms", "1000"),
+    ("weir.remote.backup.interval.ms", "1000"),
+    ("offsets.topic.num.partitions", "1"),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
@@ -65,23 +72,30 @@ struct Run {
     connections: Connections,
     random: Random,
     topics: BTreeMap<&'static str, Topic>,
+    variant: Variant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Variant {
+    Plain,
     /// Brokers start without the files and fields that reveal damage.
-    lacks_evidence: bool,
+    LacksEvidence,
+    CopyDelay,
 }
 
 /// Returns the violated guarantee, if any.
-fn simulate(seed: u64, lacks_evidence: bool) -> Result<(), String> {
+fn simulate(seed: u64, variant: Variant) -> Result<(), String> {
+    let delay = if variant == Variant::CopyDelay { COPY_DELAY } else { &[] };
     let settings =
-        [SETTINGS, if seed.is_multiple_of(2) { FREQUENT_CHECKPOINTS } else { &[] }].concat().leak();
+        [SETTINGS, delay, if seed.is_multiple_of(2) { FREQUENT_CHECKPOINTS } else { &[] }].concat().leak();
     let layout = Layout { controllers: 3, brokers: 3, flushes: seed % 4 == 3, settings, ..Layout::default() };
     let cluster = Arc::new(Cluster::start(seed, layout, Broken::default()));
     cluster.world.run_for(Duration::from_secs(4));
     let (endpoints, outer) = (Endpoints::of(&cluster), Arc::clone(&cluster));
     let run = async move {
         let connections = endpoints.connect();
-        let topics = topics::create(&connections).await;
-        let mut run =
-            Run { cluster, endpoints, connections, random: Random::new(seed), topics, lacks_evidence };
+        let topics = topics::create(&connections, variant == Variant::CopyDelay).await;
+        let mut run = Run { cluster, endpoints, connections, random: Random::new(seed), topics, variant };
         for _ in 0..ROUNDS {
             run.round().await?;
         }
@@ -100,7 +114,8 @@ impl Run {
 
     async fn round(&mut self) -> Result<(), String> {
         let victim = self.random.one_of(&[11, 11, 11, 11, 12, 13, 2, 0]);
-        let victim = if victim == 0 { Victim::Bucket } else { Victim::Node(victim) };
+        let harms_bundle = self.variant == Variant::CopyDelay && !self.random.once_in(4);
+        let victim = if victim == 0 || harms_bundle { Victim::Bucket } else { Victim::Node(victim) };
         let stop = Stop { is_clean: self.random.once_in(2), is_of_all: self.random.once_in(2) };
         self.write().await;
         let older = self.files(victim).await;
@@ -133,15 +148,18 @@ impl Run {
         let Victim::Node(node) = victim else {
             // The objects of the other tiered topic have no second copy.
             let only_copy = self.topics["tiered"].id.to_string();
-            let objects =
-                self.cluster.store.objects().into_iter().filter(|(key, _)| !key.contains(&only_copy));
+            let is_eligible = |key: &str| match self.variant {
+                Variant::CopyDelay => key.ends_with(".bundle"),
+                _ => !key.contains(&only_copy),
+            };
+            let objects = self.cluster.store.objects().into_iter().filter(|(key, _)| is_eligible(key));
             return objects.map(|(key, bytes)| (key, bytes.to_vec())).collect();
         };
         self.on_disk(node, |fs| harm::read_files(fs, Path::new(DATA))).await
     }
 
     async fn apply(&self, victim: Victim, harm: Harm) {
-        let lacks_evidence = self.lacks_evidence;
+        let lacks_evidence = self.variant == Variant::LacksEvidence;
         match (victim, harm.content.clone()) {
             (Victim::Bucket, Some(content)) => self.cluster.store.insert(&harm.path, content),
             (Victim::Bucket, None) => drop(self.cluster.store.remove(&harm.path)),
@@ -188,7 +206,9 @@ impl Run {
         }
         self.sleep(2).await;
         // No start reads all records. The scrub finds a changed bit within days, and `verify` at once.
-        if harm.path.ends_with(".log") && harm.kind != Kind::Deleted {
+        if harm.path.ends_with(".log") && harm.kind != Kind::Deleted
+            || harm.path.ends_with(".bundle") && harm.kind == Kind::FlippedBit
+        {
             self.verify(VERIFY).await;
             self.verify(COMPARE).await;
         }
@@ -264,6 +284,13 @@ impl Run {
                     .map_or(Ok(()), |fault| Err(format!("{fault}, on broker {broker}")))?;
             }
         }
+        if self.variant == Variant::CopyDelay {
+            // The next clean-up finds the bundles that are missing or too short.
+            self.sleep(8).await;
+            for topic in self.topics.values() {
+                topic.fault_of_restore(&self.cluster, &self.endpoints).await.map_or(Ok(()), Err)?;
+            }
+        }
         let mut differences = equal_logs::check(&self.cluster).await;
         // Each replica compacts at its own pace. Their newest records were compared above.
         differences.retain(|difference| !difference.contains("compacted-0"));
@@ -273,13 +300,24 @@ impl Run {
 
 #[test]
 fn sim_no_damaged_file_loses_a_record_while_one_copy_is_intact() {
-    let fault = |seed| simulate(seed, false).err().map(|fault| format!("WEIR_SIM_SEED={seed}: {fault}"));
+    let fault =
+        |seed| simulate(seed, Variant::Plain).err().map(|fault| format!("WEIR_SIM_SEED={seed}: {fault}"));
     let faults: Vec<String> = seeds::selected(8).filter_map(fault).collect();
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
 #[test]
+fn sim_no_damaged_bundle_keeps_a_record_from_a_restore() {
+    let fault =
+        |seed| simulate(seed, Variant::CopyDelay).err().map(|fault| format!("WEIR_SIM_SEED={seed}: {fault}"));
+    let faults: Vec<String> = seeds::selected(4).filter_map(fault).collect();
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
 fn the_simulation_finds_losses_without_checksums_and_inventories() {
-    let finds_loss = |seed| simulate(seed, true).is_err_and(|fault| fault.starts_with("lost or changed"));
+    let finds_loss = |seed| {
+        simulate(seed, Variant::LacksEvidence).is_err_and(|fault| fault.starts_with("lost or changed"))
+    };
     assert!((0..40).any(finds_loss));
 }

@@ -10,9 +10,11 @@
 //! | `objects` | the checks before a segment is deleted; repairing and giving up objects |
 //! | `accidents` | old disk backups, empty stores and vanished objects, in an order that the seed selects |
 //! | `backups` | the generations of a compacted log's backup, and the history of the cluster |
+//! | `bundles` | the copy delay: its requests, restores from bundles, and when records leave them |
 
 mod accidents;
 mod backups;
+mod bundles;
 mod case;
 mod damage;
 mod holds;

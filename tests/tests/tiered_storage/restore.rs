@@ -1,6 +1,7 @@
 //! Tests `weir topic restore`, `weir cluster restore` and the deletion of topics from a bucket that is a directory.
 
 mod backups;
+mod bundles;
 mod compacted;
 mod deliveries;
 mod lost_objects;

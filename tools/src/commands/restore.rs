@@ -17,6 +17,7 @@ mod topics;
 mod users;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use admin::client::Client;
 use admin::configs::{Entity, EntityKind};
@@ -25,6 +26,7 @@ use bucket::Bucket;
 use cloud::StoreSettings;
 use protocol::{InternalTopic, Uuid};
 use tiered::Layout;
+use tiered::bundles::Catalog;
 
 use super::config::described;
 use crate::cli::BucketArgs;
@@ -49,6 +51,8 @@ pub(super) struct Destination {
     pub(super) topics: BTreeMap<String, (Uuid, i32)>,
     /// A broker's settings for tiered storage. Empty if the user may not read them.
     settings: BTreeMap<String, String>,
+    /// The bundles of each source, by its directory.
+    catalogs: host::Mutex<BTreeMap<String, Arc<Catalog>>>,
 }
 
 impl Destination {
@@ -103,7 +107,13 @@ impl Destination {
             brokers,
             topics: topics.collect(),
             settings,
+            catalogs: host::Mutex::default(),
         })
+    }
+
+    fn catalog(&self, source: &Layout) -> Arc<Catalog> {
+        let new = || Catalog::for_restore(&self.bucket, source);
+        Arc::clone(self.catalogs.lock().entry(source.root().to_owned()).or_insert_with(new))
     }
 
     /// None until the cluster has `__consumer_offsets`.

@@ -18,7 +18,7 @@ use protocol::InternalTopic;
 use protocol::ids::Offset;
 use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::restore::CLOCK_ERROR_MS;
-use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog};
+use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};
 
 use super::BackupContext;
 use crate::tiering::{check_store, topic_entry};
@@ -45,6 +45,8 @@ struct Round<'a> {
     generations: Generations,
     /// This broker was the leader at least until then.
     confirmed_ms: i64,
+    /// How long new records wait for a bundle. None if they get objects of their own.
+    gathering: Option<Duration>,
 }
 
 impl LogCopy {
@@ -53,11 +55,12 @@ impl LogCopy {
         context: &BackupContext<'_>,
         (partition, leader_epoch): (&Arc<Partition>, i32),
         image: &Image,
+        gathering: Option<Duration>,
         earlier: Option<LogCopy>,
     ) -> Result<(LogCopy, Coverage), RemoteError> {
         let generations = partition.generations(context.layout);
         let confirmed_ms = context.logs.metadata.confirmed_ms();
-        let round = Round { context, partition, leader_epoch, image, generations, confirmed_ms };
+        let round = Round { context, partition, leader_epoch, image, generations, confirmed_ms, gathering };
         let mut copy = match earlier {
             Some(copy) => copy,
             None => round.load().await?,
@@ -73,14 +76,14 @@ impl LogCopy {
             copy.active.push(round.begin().await?);
             partition.backup_damage().send_replace(false);
         }
+        copy.keep_current_newest(&round).await?;
         copy.delete_replaced(&round).await;
         if partition.backup_set_aside_bytes() > 0 {
             round.measure_set_aside().await?;
         }
         let current = copy.active.last().expect("a generation was begun if there was none");
         partition.set_backup_dir(&current.keys().dir);
-        let coverage =
-            Coverage { end_offset: current.manifest().end(), complete_ms: current.validity().complete_ms };
+        let coverage = Coverage { end_offset: current.end(), complete_ms: current.validity().complete_ms };
         Ok((copy, coverage))
     }
 
@@ -89,7 +92,8 @@ impl LogCopy {
         let current_since_ms = self.active.last().map_or(0, |current| current.validity().since_ms);
         let (mut log_size, count) = ((0, 0), self.active.len());
         for (at, mut writer) in std::mem::take(&mut self.active).into_iter().enumerate() {
-            let end = Offset(writer.manifest().end());
+            writer.check_bundles();
+            let end = Offset(writer.end());
             let (continues, size) = round.extend(&mut writer, end).await?;
             log_size = size;
             let overlaps =
@@ -97,11 +101,26 @@ impl LogCopy {
             if continues && (at + 1 == count || !overlaps) {
                 self.active.push(writer);
             } else {
-                self.replaced.push((writer.keys().clone(), writer.validity().complete_ms));
+                self.replaced.push((
+                    writer.keys().clone(),
+                    round.used_until_ms(writer.keys(), writer.manifest(), writer.validity()),
+                ));
                 writer.finish(false).await?;
             }
         }
         Ok(log_size)
+    }
+
+    /// Bundles leave the manifest unchanged, so a generation that has just ended could look like the newest one.
+    async fn keep_current_newest(&mut self, round: &Round<'_>) -> Result<(), RemoteError> {
+        let others_ms = self.replaced.iter().map(|(_, complete_ms)| *complete_ms).max();
+        if let Some(current) = self.active.last_mut().filter(|_| round.gathering.is_some())
+            && current.manifest().validity.map(|stored| stored.complete_ms) < others_ms
+            && Some(current.validity().complete_ms) >= others_ms
+        {
+            current.save_validity().await?;
+        }
+        Ok(())
     }
 
     /// A store that refuses deletions must not stop the backup. The next round tries again.
@@ -121,8 +140,22 @@ impl Round<'_> {
         GenerationWriter::open(log, leader_epoch).await
     }
 
+    /// The latest point that a generation may have. Its stored validity does not cover the records in bundles.
+    fn used_until_ms(&self, keys: &PartitionKeys, manifest: &Manifest, validity: Validity) -> i64 {
+        let bundled = self.context.store.bundles.tail(&keys.dir, manifest).last;
+        let last_ms =
+            bundled.as_ref().unwrap_or(manifest).segments.last().map_or(0, |last| last.appended_ms.1);
+        let had_bundles = bundled.is_some() || manifest.bundle_fence.is_some();
+        if had_bundles { validity.complete_ms.max(last_ms) } else { validity.complete_ms }
+    }
+
     async fn load(&self) -> Result<LogCopy, RemoteError> {
+        let catalog = &self.context.store.bundles;
+        let listings = catalog.listings();
         check_store(self.context.logs, self.image).await?;
+        if self.gathering.is_some() || catalog.bundle_count() > 0 {
+            catalog.refresh_after(listings).await?;
+        }
         let mut all = self.generations.list(self.context.bucket).await?;
         self.partition.set_backup_set_aside_bytes(set_aside_bytes(&all));
         all.retain(|generation| !generation.is_set_aside());
@@ -133,11 +166,14 @@ impl Round<'_> {
         let now_ms = self.context.logs.host.clock().latest_ms();
         for generation in all {
             match (generation.validity(), &generation.manifest) {
-                (Some(validity), _) => copy.replaced.push((generation.keys, validity.complete_ms)),
-                (None, Some(_damaged)) => copy.replaced.push((generation.keys, now_ms)),
+                (Some(validity), Some(Ok(manifest))) => {
+                    let until_ms = self.used_until_ms(&generation.keys, manifest, validity);
+                    copy.replaced.push((generation.keys, until_ms));
+                }
+                (_, Some(_damaged)) => copy.replaced.push((generation.keys, now_ms)),
                 // A later leader may still be writing it.
-                (None, None) if generation.leader_epoch > self.leader_epoch => {}
-                (None, None) => drop(delete_dir(self.context.bucket, &generation.keys.dir).await),
+                (_, None) if generation.leader_epoch > self.leader_epoch => {}
+                (_, None) => drop(delete_dir(self.context.bucket, &generation.keys.dir).await),
             }
         }
         Ok(copy)
@@ -147,7 +183,10 @@ impl Round<'_> {
     async fn resume(&self, newest: Generation, copy: &mut LogCopy) -> Result<(), RemoteError> {
         let (clock, metadata) = (self.context.logs.host.clock(), &self.context.logs.metadata);
         let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
-        let written_in = newest.intact().map_or(0, |manifest| manifest.leader_epoch);
+        let written_in = newest.intact().map_or(0, |manifest| {
+            let bundled = self.context.store.bundles.tail(&newest.keys.dir, manifest).newest;
+            manifest.leader_epoch.max(bundled.map_or(i32::MIN, |(epoch, _)| epoch))
+        });
         if written_in > self.leader_epoch {
             // Either this broker is a former leader, or the controllers were restored and use earlier epochs again.
             let found_ms = clock.wall_ms();
@@ -161,7 +200,7 @@ impl Round<'_> {
         let known =
             self.context.copied.state.lock().logs.get(&self.partition.id).and_then(|(coverage, _)| *coverage);
         known.into_iter().for_each(|coverage| writer.recall(coverage));
-        if !self.partition.continues(Arc::clone(writer.manifest())).await? {
+        if !self.partition.continues(writer.last_records()).await? {
             tracing::warn!(target: LOG_TARGET, %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
             writer.finish(true).await?;
             self.measure_set_aside().await?;
@@ -214,7 +253,11 @@ impl Round<'_> {
         }
         let complete_ms = records.next_appended_ms.unwrap_or(i64::MAX).min(self.confirmed_ms);
         let log = (records.log_start.0, &records.parts[..]);
-        Ok((writer.extend(log, (read_ms, complete_ms), &partition.as_replica()).await?, records.log_size))
+        let deadline = self.gathering.map(|wait| logs.host.clock().now() + wait);
+        Ok((
+            writer.extend(log, (read_ms, complete_ms), deadline, &partition.as_replica()).await?,
+            records.log_size,
+        ))
     }
 }
 

@@ -74,18 +74,22 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
     let (mut memory, mut is_failing) = (None, false);
     loop {
         let image = metadata.applied();
-        let Some(LogBackup { interval, .. }) = settings(context, partition, &image) else { return };
+        let Some(LogBackup { interval, has_copy_delay, .. }) = settings(context, partition, &image) else {
+            return;
+        };
         // The objects are checked again from time to time, and when the operator has accepted another store.
         let period = (
             clock.now().since_start().as_secs() / MEMORY_MAX.as_secs(),
             crate::tiering::store_id(&image).map(str::to_owned),
         );
         let earlier = memory.take().filter(|(earlier, _)| *earlier == period).map(|(_, copy)| copy);
-        // The logs of a broker are copied together, so that one write of the progress covers them.
-        let mut wait = interval
-            - Duration::from_nanos((clock.now().since_start().as_nanos() % interval.as_nanos()) as u64);
+        let mut wait = LogBackup::until_next(interval, clock.now());
+        // A schema must not wait for other logs.
+        let has_bundles = has_copy_delay && image.features.has_weir_formats_3() && *topic != *SCHEMAS_TOPIC;
+        let gathering = (has_bundles && crate::tiering::lineage(&image).is_some())
+            .then(|| LogBackup::gathering(interval));
         let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
-        match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
+        match LogCopy::round(context, (partition, leader_epoch), &image, gathering, earlier).await {
             Ok((copy, coverage)) => {
                 context.copied.state.lock().logs.insert(partition.id, (Some(coverage), clock.now()));
                 context.copied.has_changed.notify_one();

@@ -14,19 +14,60 @@ const LOG_TARGET: &str = "broker::backups::group_offsets";
 /// The groups that are read at the same time. Clients use the same queue.
 const GROUPS_AT_ONCE: usize = 32;
 
+/// Whether a shard may write its object in this round. Bundles have the commits of all shards, so these take turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    Always,
+    Open,
+    TakenBy(i32),
+}
+
+fn share_groups(state: &GroupOffsets) -> GroupOffsets {
+    let shares = state.groups.iter().filter(|(_, group)| group.is_share);
+    GroupOffsets { groups: shares.map(|(id, group)| (id.clone(), group.clone())).collect(), may_lag: false }
+}
+
+/// The state to save. It is the stored one if a restore finds the changes in the log, and another shard has the turn.
+fn to_save(
+    mut state: GroupOffsets,
+    stored: Option<&GroupOffsets>,
+    shard: i32,
+    turn: &mut Turn,
+) -> GroupOffsets {
+    state.may_lag = *turn != Turn::Always && (stored.is_some() || !state.groups.is_empty());
+    let is_replayed = stored.is_none_or(|stored| stored.may_lag);
+    let none = GroupOffsets::default();
+    let stored = stored.unwrap_or(&none);
+    match *turn {
+        Turn::Open if state != *stored => *turn = Turn::TakenBy(shard),
+        Turn::TakenBy(_) if is_replayed && share_groups(&state) == share_groups(stored) => {
+            return stored.clone();
+        }
+        _ => {}
+    }
+    state
+}
+
 pub(super) async fn save(
     context: &BackupContext<'_>,
     term: Term,
     writers: &mut Writers<GroupOffsets>,
+    turn: &mut Turn,
 ) -> Result<(), RemoteError> {
+    writers.newest.stored(context.bucket).await?;
+    // The first write of a new leader must not give a new time to old offsets.
+    let turn = if *turn != Turn::Always && writers.newest.must_be_replaced(term.leader_epoch) {
+        &mut Turn::Open
+    } else {
+        turn
+    };
     let stored = writers.newest.stored(context.bucket).await?;
     match read(context, term.partition, stored).await {
         Ok(state) => {
+            let state = to_save(state, stored, term.partition, turn);
             // The earlier offsets of other groups are in the backup of the shard's log.
-            let shares = state.groups.iter().filter(|(_, group)| group.is_share);
-            let groups = shares.map(|(id, group)| (id.clone(), group.clone())).collect();
             let has_history = context.logs.metadata.applied().features.has_weir_formats_2();
-            let version = has_history.then_some(GroupOffsets { groups });
+            let version = has_history.then(|| share_groups(&state));
             context.save(writers, context.backup(term, state), version).await.map(drop)
         }
         // The shard is loading or has moved. An incomplete state must not replace the backup.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker::partition::{Partition, Role};
 use broker::settings::tiering::LogBackup;
 use bucket::Condition;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::ids::{Offset, PartitionId};
@@ -44,6 +44,7 @@ pub(super) async fn run(context: &BackupContext<'_>) {
         }
         // The logs that are copied together share one write. Some stores allow only one write per second.
         clock.sleep(PAUSE_MIN.min(interval)).await;
+        let _ = context.copied.has_changed.notified().now_or_never();
     }
 }
 
@@ -78,7 +79,11 @@ async fn save(
     for partition in logs.replicas.all().into_iter().filter(|partition| partition.role() == Role::Leader) {
         if let Some(tiering) = logs.settings(&partition, &image).tiering {
             *interval = LogBackup::interval(*interval, tiering.copy_delay_ms_max);
-            reads.push(tiered_coverage(context, partition, confirmed_ms));
+            let has_bundles =
+                tiering.copies && tiering.copy_delay_ms_max.is_some() && image.features.has_weir_formats_3();
+            if !has_bundles || context.store.bundles.is_loaded() {
+                reads.push(tiered_coverage(context, partition, confirmed_ms));
+            }
         }
     }
     coverages
@@ -97,7 +102,7 @@ async fn tiered_coverage(
     partition: Arc<Partition>,
     confirmed_ms: i64,
 ) -> Option<(PartitionId, Coverage)> {
-    let end_offset = partition.remote()?.manifest().map_or(0, |manifest| manifest.end());
+    let end_offset = partition.remote()?.saved_end();
     let offsets = partition.offsets();
     let is_elsewhere = partition.local_start() > offsets.log_start.max(Offset(end_offset));
     if is_elsewhere || partition.awaits_manifest() || partition.is_retired() || offsets.log_end.0 < end_offset

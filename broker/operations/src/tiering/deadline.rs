@@ -1,5 +1,6 @@
 //! Limits how long records exist only on disks. An append closes a segment after `segment.ms`, but an idle partition
-//! has no appends, so the leader's rounds close it.
+//! has no appends, so the leader's rounds close it. From `weir.version` 3 on, a copy delay closes no segment; see
+//! `leader/bundles.rs`.
 
 use std::time::Duration;
 
@@ -30,10 +31,23 @@ pub(super) fn is_due(round: &Round<'_>, appended_ms: i64) -> bool {
     limit_ms.is_some_and(|limit_ms| is_older(round, appended_ms, limit_ms.saturating_sub(reserve_ms)))
 }
 
+/// Whether a record has waited longer than the regular rounds let it.
+pub(super) fn has_missed_a_round(round: &Round<'_>, appended_ms: i64) -> bool {
+    is_older(round, appended_ms, i64::try_from(round.interval.as_millis() * 5 / 4).unwrap_or(i64::MAX))
+}
+
+/// The copy delay, if bundles meet it.
+pub(super) fn bundle_delay_ms(round: &Round<'_>) -> Option<i64> {
+    round.copying()?.copy_delay_ms_max.filter(|_| round.image.features.has_weir_formats_3())
+}
+
 /// Closes the active segment if its oldest uncopied record is due.
 pub(super) async fn close_segment(round: &Round<'_>) -> Result<(), RoundError> {
     let segment_ms = round.settings.log.segment_ms;
-    let is_old = |appended_ms: i64| is_due(round, appended_ms) || is_older(round, appended_ms, segment_ms);
+    let has_bundles = bundle_delay_ms(round).is_some();
+    let is_old = |appended_ms: i64| {
+        !has_bundles && is_due(round, appended_ms) || is_older(round, appended_ms, segment_ms)
+    };
     if round.copying().is_some() && round.partition.uncopied_since_ms().is_some_and(is_old) {
         round.partition.roll_if(round.role, round.copied_end(), is_old).await?;
     }

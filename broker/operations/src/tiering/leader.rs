@@ -5,6 +5,7 @@
 //!   load       once in a leader epoch, and after a failed write; rebuild a manifest that is damaged or missing
 //!   expire     compare the manifest with the log, apply retention, and write it; the first write fences former leaders
 //!   copy       upload segments, then list them in the manifest
+//!   bundle     add the records after the last segment to the broker's next bundle
 //!   free       delete local segments whose copies were downloaded, and equal them
 //!   sweep      compare the objects with the manifest
 //!   repair     replace the segments whose objects are missing or damaged
@@ -15,6 +16,7 @@
 //! **Invariant:** the log start rises before the manifest drops a segment, and the manifest lists a segment before the
 //! disk drops it.
 
+mod bundles;
 mod compare;
 mod repair;
 
@@ -53,6 +55,7 @@ struct Claim {
     sweep_at: Instant,
     /// The names of listed segments that may have a flaw.
     lost: BTreeSet<String>,
+    bundled: bundles::Bundled,
 }
 
 impl Leadership {
@@ -93,10 +96,10 @@ async fn start_empty_log(round: &Round<'_>) -> Result<Next, RoundError> {
     }
     let is_restored = round.settings.tiering.is_some_and(|tiering| tiering.is_restored);
     if is_restored || !round.partition.is_known_empty().await? {
-        return resume(round, &Claim::load(round).await?.writer).await;
+        return resume(round, &Claim::load_unpacked(round).await?.writer).await;
     }
     // The store still counts if it responds, because the disk may be an old copy.
-    match round.logs.host.clock().timeout(EMPTY_LOG_WAIT, Claim::load(round)).await {
+    match round.logs.host.clock().timeout(EMPTY_LOG_WAIT, Claim::load_unpacked(round)).await {
         Ok(Ok(claim)) => return resume(round, &claim.writer).await,
         Ok(Err(RoundError::Remote(RemoteError::Store(_) | RemoteError::WrongStore(_)))) | Err(_) => {}
         Ok(Err(error)) => return Err(error),
@@ -137,6 +140,7 @@ pub(super) async fn raise_above(round: &Round<'_>, epoch: i32) {
 
 impl Claim {
     async fn load(round: &Round<'_>) -> Result<Claim, RoundError> {
+        let bundled = bundles::Bundled::new(round);
         mark::check_store_once(round).await?;
         let mut writer = load_writer(round).await?;
         // The second read excludes a store that was mounted after the first one.
@@ -147,8 +151,15 @@ impl Claim {
             mark::record(round).await?;
         }
         let sweep_at = round.logs.host.clock().now();
-        let mut claim = Claim { writer, is_reconciled: false, sweep_at, lost: BTreeSet::new() };
+        let mut claim = Claim { writer, is_reconciled: false, sweep_at, lost: BTreeSet::new(), bundled };
         claim.rebuild(round).await?;
+        Ok(claim)
+    }
+
+    /// A claim whose manifest lists all records in the bucket.
+    async fn load_unpacked(round: &Round<'_>) -> Result<Claim, RoundError> {
+        let mut claim = Claim::load(round).await?;
+        claim.settle(round, None).await?;
         Ok(claim)
     }
 
@@ -167,6 +178,8 @@ impl Claim {
     async fn work(&mut self, round: &Round<'_>, expired: Option<Offset>) -> Option<Next> {
         let copied = round.step(self.copy(round).await);
         self.is_usable()?;
+        let bundled = round.step(self.bundle(round).await);
+        self.is_usable()?;
         let freed = round.step(self.free(round, expired).await);
         self.is_usable()?;
         round.step(self.sweep(round).await);
@@ -183,7 +196,7 @@ impl Claim {
         self.is_usable()?;
         round.step(self.writer.delete_dropped().await.map_err(RoundError::from));
         round.step(self.adopt_store(round).await);
-        [copied, freed, repaired].into_iter().flatten().find(|next| *next == Next::Now)
+        [copied, freed, repaired].into_iter().flatten().find(|next| *next == Next::Now).or(bundled)
     }
 
     fn is_usable(&self) -> Option<()> {
@@ -191,8 +204,10 @@ impl Claim {
     }
 
     async fn expire(&mut self, round: &Round<'_>) -> Result<(), RoundError> {
-        let (partition, current) = (round.partition, Arc::clone(self.writer.manifest()));
-        let view = partition.compare_with(Arc::clone(&current)).await?;
+        let partition = round.partition;
+        let view = partition.compare_with(Arc::clone(self.writer.manifest())).await?;
+        self.settle(round, Some(&view)).await?;
+        let current = Arc::clone(self.writer.manifest());
         let mut compared = view.clone();
         if !self.is_reconciled {
             compared.end = compare::equal_end(round, &current, &view).await?;
@@ -231,6 +246,7 @@ impl Claim {
             retention.age_ms_max = Some(0);
         }
         next.drop_due(grace_ms, retention, round.now_ms);
+        self.fence_replaced(round, &mut next);
         if self.writer.exists() && (!self.is_reconciled || next != *current) {
             self.commit(round, next).await?;
         }
@@ -242,6 +258,7 @@ impl Claim {
     async fn copy(&mut self, round: &Round<'_>) -> Result<Next, RoundError> {
         let Some(tiering) = round.copying() else { return Ok(Next::Regular) };
         let is_due = round.partition.uncopied_since_ms().is_some_and(|ms| deadline::is_due(round, ms));
+        self.plan_cut(round, is_due).await?;
         let lag = if is_due { Tiering::AT_ONCE } else { round.unless_short_of_space(tiering.copy_lag) };
         let mut next = Manifest::clone(self.writer.manifest());
         if !self.writer.exists() {
@@ -269,15 +286,14 @@ impl Claim {
     ) -> Result<(), RoundError> {
         let (partition, mut count, mut bytes) = (round.partition, 0, 0);
         while (count < COMMIT_SEGMENTS_MAX && bytes < COMMIT_BYTES) || !self.writer.pause().is_zero() {
-            let Some(segment) = partition.segment_to_copy(Offset(next.end()), lag, round.now_ms).await?
-            else {
-                break;
+            let segment = match partition.segment_to_copy(Offset(next.end()), lag, round.now_ms).await? {
+                None => self.cut(round, Offset(next.end())).await?,
+                closed => closed,
             };
+            let Some(segment) = segment else { break };
             if !self.writer.exists() {
                 // Objects are found through their store, their topic and their manifest, so these come first.
-                if !check_store(round.logs, &round.image).await? && mark::is_unrecorded(round) {
-                    mark::record(round).await?;
-                }
+                mark_store(round).await?;
                 describe_topic(round).await?;
                 self.commit(round, next.clone()).await?;
             }
@@ -344,6 +360,14 @@ async fn expire_missing(round: &Round<'_>, view: &LocalView) -> Result<(), Round
         && round.partition.locally_expired(round.role, retention, round.now_ms).await?.is_some()
     {
         round.partition.delete_below(round.role, Offset(view.local_start)).await?;
+    }
+    Ok(())
+}
+
+/// Checks the mark of the store, or creates it.
+async fn mark_store(round: &Round<'_>) -> Result<(), RemoteError> {
+    if !check_store(round.logs, &round.image).await? && mark::is_unrecorded(round) {
+        mark::record(round).await?;
     }
     Ok(())
 }

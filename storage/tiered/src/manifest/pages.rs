@@ -149,6 +149,7 @@ impl Manifest {
             earlier_starts: self.earlier_starts.clone(),
             uncopied_deleted_ms: self.uncopied_deleted_ms,
             validity: self.validity,
+            bundle_fence: self.bundle_fence,
             ..Manifest::default()
         };
         let expired = self.expired.chunk_by(|a, b| a.1 == b.1).map(|group| (group.len(), group[0].1));

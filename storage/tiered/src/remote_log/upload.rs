@@ -120,7 +120,7 @@ impl RemoteLog {
 }
 
 /// Reads and verifies the block at a position of the region.
-fn read_block(region: &FileRegion, position: u64) -> io::Result<(Block, Bytes)> {
+pub(super) fn read_block(region: &FileRegion, position: u64) -> io::Result<(Block, Bytes)> {
     let at = region.position + position;
     let corrupt = |why: &dyn std::fmt::Display| {
         io::Error::other(format!(

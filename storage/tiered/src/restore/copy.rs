@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::bundled::BundledSegments;
 use super::cut::Tail;
 use super::markers::{self, Ending, MarkerSegment};
 use super::stored::{Stored, sizes};
@@ -32,6 +33,7 @@ pub(super) struct Blueprint {
     /// The indexes that differ from those of the source.
     indexes: Vec<SegmentIndex>,
     markers: Vec<MarkerSegment>,
+    bundled: BundledSegments,
 }
 
 impl Blueprint {
@@ -39,7 +41,7 @@ impl Blueprint {
     pub(super) async fn of(bucket: &Bucket, source: &Stored) -> Result<Blueprint, RemoteError> {
         let manifest =
             Manifest { revision: 1, leader_epoch: -1, segments: Vec::new(), ..source.manifest.clone() };
-        let mut blueprint = Blueprint { manifest, ..Blueprint::default() };
+        let mut blueprint = Blueprint { manifest, bundled: source.bundled.clone(), ..Blueprint::default() };
         blueprint.copied = source.manifest.segments.iter().filter(|one| source.has(one)).cloned().collect();
         let Some(last) = blueprint.copied.last().cloned() else {
             (blueprint.manifest.log_start, blueprint.manifest.epochs) = (source.manifest.start(), Vec::new());
@@ -79,8 +81,8 @@ impl Blueprint {
     ) -> Result<(), RemoteError> {
         let first = aborted.iter().map(|(_, first, _)| *first).fold(last.end_offset - 1, i64::min);
         let (changed, others): (Vec<_>, Vec<_>) = self.copied.iter().partition(|one| one.end_offset > first);
-        let rebuilt = others.iter().filter_map(|segment| source.reindexed.get(&segment.name));
-        self.indexes.extend(rebuilt.map(|rebuilt| rebuilt.index.clone()));
+        self.indexes
+            .extend(others.iter().filter_map(|segment| source.index_in_memory(&segment.name)).cloned());
         for segment in changed {
             let mut index = source.index(bucket, &segment.name).await?;
             index.aborted.retain(|(.., marker)| *marker < last.end_offset);
@@ -163,6 +165,12 @@ impl PartitionCopy<'_> {
         }
         for MarkerSegment { segment, records, .. } in &blueprint.markers {
             self.bucket.put(&self.to.records(&segment.name), records.clone(), Condition::Always).await?;
+        }
+        for segment in &blueprint.copied {
+            if let Some(bundled) = blueprint.bundled.get(&segment.name) {
+                let records = bundled.records(self.bucket).await?;
+                self.bucket.put(&self.to.records(&segment.name), records, Condition::Always).await?;
+            }
         }
         self.segments(&blueprint.copied).await
     }

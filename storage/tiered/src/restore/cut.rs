@@ -15,7 +15,7 @@ use bucket::Bucket;
 use protocol::batch::{Batch, BatchHeader, end_transaction_batch};
 
 use super::markers::{Ending, producers_at_end};
-use super::stored::{Stored, read_block};
+use super::stored::Stored;
 use crate::aborts::marker_of;
 use crate::error::RemoteError;
 use crate::manifest::{Manifest, RemoteSegment};
@@ -104,7 +104,6 @@ struct Scan {
 }
 
 pub(super) async fn find(bucket: &Bucket, stored: &Stored, target: Target) -> Result<Outcome, RemoteError> {
-    let keys = stored.keys();
     let segments = &stored.manifest.segments;
     let mut scan = Scan::new(target, stored.manifest.start());
     let is_earlier = |segment: &&RemoteSegment| segment.appended_ms.1 <= scan.time_ms - CLOCK_ERROR_MS;
@@ -127,7 +126,7 @@ pub(super) async fn find(bucket: &Bucket, stored: &Stored, target: Target) -> Re
             continue;
         }
         let index = stored.index(bucket, &segment.name).await?;
-        scan.segment(bucket, &keys.records(&segment.name), segment, &index).await?;
+        scan.segment(bucket, stored, segment, &index).await?;
         last_index = Some((index, segment.end_offset));
     }
     if let Some((index, end)) = last_index.filter(|_| !scan.is_finished()) {
@@ -187,7 +186,7 @@ impl Scan {
     async fn segment(
         &mut self,
         bucket: &Bucket,
-        key: &str,
+        stored: &Stored,
         segment: &RemoteSegment,
         index: &SegmentIndex,
     ) -> Result<(), RemoteError> {
@@ -208,7 +207,7 @@ impl Scan {
                 self.pass(offset.min(segment.end_offset), last_ms);
                 continue;
             }
-            let batches = read_block(bucket, key, block).await?;
+            let batches = stored.batches(bucket, &segment.name, block).await?;
             for batch in batches.iter().take_while(|batch| batch.header.base_offset.0 < segment.end_offset) {
                 let appended_ms = match &index.timeline {
                     Some(timeline) => timeline.appended_ms(number, &batch.header),

@@ -1,11 +1,15 @@
 //! What the bucket has of one log: the segments of a tiered partition, or the generations of a compacted one.
 
+use std::sync::Arc;
+
 use bucket::Bucket;
 
+use super::bundled;
 use super::cut::{self, CLOCK_ERROR_MS, Limit, Outcome, Target};
 use super::listing::{self, Listing};
 use super::stored::{Selection, Stored};
 use crate::backup::{Coverage, Generation, Generations};
+use crate::bundles::Catalog;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
 use crate::manifest::{Manifest, Validity};
@@ -45,16 +49,34 @@ impl Candidate {
         Candidate { validity: manifest.validity.unwrap_or_default(), manifest, stored, is_checked: false }
     }
 
-    fn of(keys: &PartitionKeys, Listing { manifest, is_rebuilt }: Listing) -> Candidate {
+    /// Includes the records in bundles.
+    async fn of(
+        bucket: &Bucket,
+        catalog: &Arc<Catalog>,
+        keys: &PartitionKeys,
+        listing: Listing,
+    ) -> Result<Candidate, RemoteError> {
+        let Listing { mut manifest, is_rebuilt } = listing;
+        let bundled = bundled::complete(bucket, catalog, keys, &mut manifest).await?;
         let mut candidate = Candidate::new(keys, manifest);
-        candidate.stored.is_rebuilt = is_rebuilt;
-        candidate
+        (candidate.stored.is_rebuilt, candidate.stored.bundled) = (is_rebuilt, bundled);
+        Ok(candidate)
     }
 
-    /// A generation without an intact manifest. Only coverages show until when it is complete.
-    async fn rebuilt(bucket: &Bucket, generation: &Generation) -> Result<Candidate, RemoteError> {
-        let mut candidate =
-            Candidate::of(&generation.keys, listing::read(bucket, &generation.keys, 0).await?);
+    /// Without an intact manifest, only coverages show until when the generation is complete.
+    async fn of_generation(
+        bucket: &Bucket,
+        catalog: &Arc<Catalog>,
+        generation: &Generation,
+    ) -> Result<Candidate, RemoteError> {
+        let listing = match generation.intact() {
+            Some(manifest) => Listing { manifest: manifest.clone(), is_rebuilt: false },
+            None => listing::read(bucket, &generation.keys, 0).await?,
+        };
+        let mut candidate = Candidate::of(bucket, catalog, &generation.keys, listing).await?;
+        candidate.stored.is_rebuilt |= candidate.manifest.validity.is_none()
+            && generation.intact().is_none()
+            && !candidate.stored.bundled.is_empty();
         if candidate.stored.is_rebuilt {
             candidate.validity.since_ms = generation.begun_ms().saturating_add(FIRST_READ_MS);
         }
@@ -71,13 +93,15 @@ impl Candidate {
             self.stored.check(bucket).await?;
             self.is_checked = true;
         }
-        let Stored { dir, missing, reindexed, is_rebuilt, .. } = &self.stored;
+        let Stored { dir, missing, reindexed, is_rebuilt, bundled, .. } = &self.stored;
         let stored = Stored {
             dir: dir.clone(),
             manifest,
             is_rebuilt: *is_rebuilt,
             missing: missing.clone(),
             reindexed: reindexed.clone(),
+            bundled: bundled.clone(),
+            source_end: Some(self.manifest.end()),
             tail: None,
             has_set_aside: !self.manifest.abandoned.is_empty(),
         };
@@ -96,27 +120,35 @@ impl LogCopies {
     /// The coverages must have been read first, because a running source continues to copy.
     pub(super) async fn tiered(
         bucket: &Bucket,
+        catalog: &Arc<Catalog>,
         keys: &PartitionKeys,
         coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
+        catalog.load().await?;
         let listing = listing::read(bucket, keys, covered_end(&coverages)).await?;
-        Ok(LogCopies { candidates: vec![Candidate::of(keys, listing)], is_tiered: true, coverages })
+        let candidates = vec![Candidate::of(bucket, catalog, keys, listing).await?];
+        Ok(LogCopies { candidates, is_tiered: true, coverages })
     }
 
     pub(super) async fn compacted(
         bucket: &Bucket,
+        catalog: &Arc<Catalog>,
         generations: &Generations,
         coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
-        let candidate = |one: &Generation| Some(Candidate::new(&one.keys, one.intact()?.clone()));
-        let all = generations.list(bucket).await?;
-        let mut candidates: Vec<Candidate> = all.iter().filter_map(candidate).collect();
+        let all = list(bucket, catalog, generations).await?;
+        let mut candidates = Vec::new();
+        for generation in &all {
+            if generation.intact().is_some() {
+                candidates.push(Candidate::of_generation(bucket, catalog, generation).await?);
+            }
+        }
         // The newest generation lacks a manifest during its first copy too, but then no coverage goes beyond the others.
         let end = candidates.iter().map(|one| one.manifest.end()).max();
         let is_needed = !coverages.is_empty() && end < Some(covered_end(&coverages));
         let is_lost = |one: &&Generation| one.manifest.as_ref().map_or(is_needed, Result::is_err);
         for generation in all.iter().filter(is_lost) {
-            candidates.insert(0, Candidate::rebuilt(bucket, generation).await?);
+            candidates.insert(0, Candidate::of_generation(bucket, catalog, generation).await?);
         }
         if candidates.is_empty() && is_needed && covered_end(&coverages) == 0 {
             // The manifest of an empty log was the only object of its generation.
@@ -170,8 +202,33 @@ impl LogCopies {
                 }
             }
         }
-        Ok(Err(limit))
+        Ok(Err(Limit { missing: limit.missing.or_else(|| self.lost_end()), ..limit }))
     }
+
+    /// The last offsets that were copied, if the bucket lacks them. Nothing else shows the loss of the newest bundle.
+    fn lost_end(&self) -> Option<(i64, i64)> {
+        let copied = self.coverages.iter().max_by_key(|coverage| coverage.complete_ms)?.end_offset;
+        let end =
+            self.candidates.iter().map(|one| one.manifest.end().max(one.stored.manifest.end())).max()?;
+        let has_set_aside = self.candidates.iter().any(|one| !one.manifest.abandoned.is_empty());
+        (end < copied && !has_set_aside).then_some((end, copied))
+    }
+}
+
+/// Includes the generations of which only pieces in bundles remain.
+async fn list(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    generations: &Generations,
+) -> Result<Vec<Generation>, RemoteError> {
+    catalog.load().await?;
+    let mut all = generations.list(bucket).await?;
+    for dir in catalog.logs_below(&generations.dir).into_iter().rev() {
+        if all.iter().all(|one| one.keys.dir != dir) {
+            all.insert(0, Generation { keys: PartitionKeys { dir }, leader_epoch: 0, manifest: None });
+        }
+    }
+    Ok(all)
 }
 
 /// The bucket has had the records up to this offset.
@@ -182,10 +239,11 @@ fn covered_end(coverages: &[Coverage]) -> i64 {
 /// All records of the selected generation of a compacted log.
 pub(super) async fn whole_generation(
     bucket: &Bucket,
+    catalog: &Arc<Catalog>,
     generations: &Generations,
     selection: Selection,
 ) -> Result<Stored, RemoteError> {
-    let all = generations.list(bucket).await?;
+    let all = list(bucket, catalog, generations).await?;
     let mut intact = all.iter().filter(|one| one.intact().is_some());
     let selected = match selection {
         Selection::SetAside(number) => intact.filter(|one| one.is_set_aside()).nth(number.saturating_sub(1)),
@@ -196,11 +254,8 @@ pub(super) async fn whole_generation(
     let is_lost = |one: &&Generation| one.manifest.as_ref().map_or(selected.is_none(), Result::is_err);
     let lost =
         all.iter().filter(is_newer).rfind(is_lost).filter(|_| !matches!(selection, Selection::SetAside(_)));
-    let mut candidate = match (lost, selected.and_then(|one| Some((&one.keys, one.intact()?)))) {
-        (Some(lost), _) => Candidate::rebuilt(bucket, lost).await?,
-        (None, Some((keys, manifest))) => Candidate::new(keys, manifest.clone()),
-        (None, None) => return Ok(Stored::default()),
-    };
+    let Some(generation) = lost.or(selected) else { return Ok(Stored::default()) };
+    let mut candidate = Candidate::of_generation(bucket, catalog, generation).await?;
     let manifest = &candidate.manifest;
     let wanted = if selection == Selection::Expired { manifest.with_expired() } else { manifest.live() };
     let target = Target { time_ms: None, complete_ms: i64::MAX, read_until: 0, has_snapshots: false };

@@ -10,7 +10,7 @@ use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::{Marker, Producer, ProducerState};
 
 use super::cut::Tail;
-use super::stored::{Stored, read_block};
+use super::stored::Stored;
 use crate::error::RemoteError;
 use crate::layout::segment_name;
 use crate::manifest::{Manifest, RemoteSegment};
@@ -50,7 +50,7 @@ pub(super) struct MarkerSegment {
 /// The producers at the end of the segments, with their open transactions.
 ///
 /// A snapshot describes the end of an object. If an unclean election abandoned the rest of a segment, its remaining
-/// batches are applied to the snapshot before it.
+/// batches are applied to the snapshot before it. So are the batches from bundles, which have no snapshots.
 pub(super) async fn producers_at_end(
     bucket: &Bucket,
     stored: &Stored,
@@ -58,10 +58,18 @@ pub(super) async fn producers_at_end(
 ) -> Result<ProducerState, RemoteError> {
     let keys = stored.keys();
     let mut producers = ProducerState::default();
-    let mut shortened = Vec::new();
+    let mut shortened: Vec<(&RemoteSegment, SegmentIndex)> = Vec::new();
     for segment in segments.iter().rev() {
+        // The markers of earlier transactions may be among the missing records.
+        if shortened
+            .last()
+            .is_some_and(|(next, _)| !stored.has(segment) || segment.end_offset < next.base_offset)
+        {
+            break;
+        }
         let index = stored.index(bucket, &segment.name).await?;
-        if index.blocks.last().is_none_or(|block| block.end_offset <= segment.end_offset) {
+        let is_whole = index.blocks.last().is_none_or(|block| block.end_offset <= segment.end_offset);
+        if is_whole && !stored.bundled.contains_key(&segment.name) {
             let damaged = || RemoteError::damaged(&keys.index(&segment.name), "its producers are unreadable");
             producers = index.producer_state().ok_or_else(damaged)?;
             break;
@@ -69,9 +77,8 @@ pub(super) async fn producers_at_end(
         shortened.push((segment, index));
     }
     while let Some((segment, index)) = shortened.pop() {
-        let key = keys.records(&segment.name);
-        for block in &index.blocks[..=index.block_of(segment.end_offset - 1)] {
-            for Batch { header, .. } in read_block(bucket, &key, block).await? {
+        for block in index.blocks.iter().take(index.block_of(segment.end_offset - 1) + 1) {
+            for Batch { header, .. } in stored.batches(bucket, &segment.name, block).await? {
                 if header.base_offset.0 >= segment.end_offset {
                     break;
                 } else if header.is_control() && header.has_producer_id() {

@@ -4,6 +4,7 @@
 //! earliest of these times until all logs agree.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bucket::Bucket;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -18,6 +19,7 @@ use crate::backup::{
     Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, Progress, PurgedTopics, SCHEMAS_TOPIC,
     SavedGroup, SavedTopic, has_backup, is_in_bucket, is_on,
 };
+use crate::bundles::Catalog;
 use crate::document::Document;
 use crate::error::{RemoteError, repeated};
 use crate::layout::Layout;
@@ -82,6 +84,7 @@ type Earlier = (i64, Obstacle);
 
 struct Search<'a> {
     bucket: &'a Bucket,
+    catalog: Arc<Catalog>,
     layout: &'a Layout,
     keys: BackupKeys,
     query: &'a PointQuery,
@@ -129,8 +132,9 @@ pub async fn find_point(
     let versions = keys.cluster_history().times(bucket).await?;
     let purged =
         PurgedTopics::read(bucket, &keys.purged()).await?.map(|(found, _)| found).unwrap_or_default();
+    let catalog = Catalog::for_restore(bucket, layout);
     let mut search =
-        Search { bucket, layout, keys, query, progress, versions, purged, logs: BTreeMap::new() };
+        Search { bucket, catalog, layout, keys, query, progress, versions, purged, logs: BTreeMap::new() };
     let mut time_ms = query.time_ms;
     let mut obstacle = None;
     for _ in 0..PASSES_MAX {
@@ -371,11 +375,12 @@ impl Search<'_> {
         let topic_id: Uuid = topic.id.parse().map_err(|error| RemoteError::damaged(&self.keys.dir, error))?;
         let id = PartitionId { topic_id, partition };
         if topic.id == self.keys.lineage() {
-            LogCopies::compacted(self.bucket, &self.keys.generations(partition), coverages).await
+            LogCopies::compacted(self.bucket, &self.catalog, &self.keys.generations(partition), coverages)
+                .await
         } else if has_backup(&topic.configs) {
-            LogCopies::compacted(self.bucket, &self.layout.generations(id), coverages).await
+            LogCopies::compacted(self.bucket, &self.catalog, &self.layout.generations(id), coverages).await
         } else {
-            LogCopies::tiered(self.bucket, &self.layout.partition(id), coverages).await
+            LogCopies::tiered(self.bucket, &self.catalog, &self.layout.partition(id), coverages).await
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Finds what a bucket can restore: deleted topics, and the backups of clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::future::join_all;
@@ -8,10 +9,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::Uuid;
 
 use super::point::read_progress;
-use super::{Selection, TopicDir, log_copies, point_offsets, restored_source};
+use super::{CLOCK_ERROR_MS, Selection, TopicDir, log_copies, point_offsets, restored_source};
 use crate::backup::{
-    Backup, BackupKeys, ClusterState, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup, is_in_bucket,
+    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup,
+    is_in_bucket,
 };
+use crate::bundles::Catalog;
 use crate::document::Document;
 use crate::error::{RemoteError, repeated};
 use crate::layout::Layout;
@@ -52,8 +55,15 @@ pub async fn entries(
 }
 
 /// The number of partitions that the objects show. An entry lacks partitions that were added just before the deletion.
-pub async fn partition_count(bucket: &Bucket, topic: &TopicDir) -> Result<i32, RemoteError> {
-    let dirs = bucket.list_dirs(&topic.layout.topic_dir(topic.id)).await?;
+pub async fn partition_count(
+    bucket: &Bucket,
+    catalog: &Catalog,
+    topic: &TopicDir,
+) -> Result<i32, RemoteError> {
+    catalog.load().await?;
+    let dir = topic.layout.topic_dir(topic.id);
+    let mut dirs = bucket.list_dirs(&dir).await?;
+    dirs.extend(catalog.logs_below(&dir).iter().map(|log| log[dir.len() + 1..].to_owned()));
     let number = |dir: &String| dir.parse::<i32>().ok()?.checked_add(1);
     Ok(dirs.iter().filter_map(number).max().unwrap_or(0))
 }
@@ -105,9 +115,13 @@ impl ClusterSource {
     pub async fn summary(&self, bucket: &Bucket) -> Result<Summary, RemoteError> {
         let (progress, _) = read_progress(bucket, &BackupKeys::new(&self.layout, &self.lineage)).await?;
         let running_until_ms = progress.iter().map(|one| one.history_complete_ms).max().filter(|ms| *ms > 0);
+        let catalog = Catalog::new(bucket, &self.layout);
+        catalog.load().await?;
         let topics = self.backup.iter().flat_map(|backup| &backup.state.topics);
-        let reads: Vec<_> =
-            topics.filter(|one| is_in_bucket(&one.configs)).map(|one| self.topic(bucket, one)).collect();
+        let reads: Vec<_> = topics
+            .filter(|one| is_in_bucket(&one.configs))
+            .map(|one| self.topic(bucket, &catalog, one))
+            .collect();
         let topics: Vec<_> = stream::iter(reads).buffered(SUMMARY_TOPICS_AT_ONCE).try_collect().await?;
         Ok(Summary {
             records_until_ms: topics.iter().filter_map(|(_, until_ms)| *until_ms).max(),
@@ -120,6 +134,7 @@ impl ClusterSource {
     async fn topic(
         &self,
         bucket: &Bucket,
+        catalog: &Catalog,
         topic: &SavedTopic,
     ) -> Result<(Option<String>, Option<i64>), RemoteError> {
         let Ok(id) = topic.id.parse() else { return Ok((None, None)) };
@@ -137,27 +152,30 @@ impl ClusterSource {
                 false => end_of(&super::listing::read(bucket, &dir.partition(partition), 0).await?.manifest),
             });
         }
+        for log in catalog.logs_below(&self.layout.topic_dir(id)) {
+            until_ms = until_ms.max(catalog.tail(&log, &Manifest::default()).last.as_ref().and_then(end_of));
+        }
         let source = restored_source(bucket, &dir).await?;
         let from = source.as_deref().and_then(|text| text.split(' ').next()?.rsplit_once('/'));
         Ok((from.map(|(_, id)| id.to_owned()), until_ms))
     }
 }
 
-/// The offset up to which the brokers had copied each log, by topic id and partition.
+/// The offset up to which its last leader had copied each log, by topic id and partition.
 pub async fn copied_ends(
     bucket: &Bucket,
     keys: &BackupKeys,
 ) -> Result<BTreeMap<(String, i32), i64>, RemoteError> {
-    let mut ends = BTreeMap::new();
+    let mut newest: BTreeMap<(String, i32), Coverage> = BTreeMap::new();
     for (topic_id, coverages) in
         read_progress(bucket, keys).await?.0.into_iter().flat_map(|one| one.coverages)
     {
         for (partition, coverage) in coverages {
-            let end = ends.entry((topic_id.clone(), partition)).or_insert(0);
-            *end = coverage.end_offset.max(*end);
+            let known = newest.entry((topic_id.clone(), partition)).or_insert(coverage);
+            *known = std::cmp::max_by_key(*known, coverage, |one| (one.complete_ms, one.end_offset));
         }
     }
-    Ok(ends)
+    Ok(newest.into_iter().map(|(log, coverage)| (log, coverage.end_offset)).collect())
 }
 
 /// The state of a cluster without its object `cluster`, and where that state is from.
@@ -224,29 +242,37 @@ pub struct SavedGroups {
     pub errors: Vec<RemoteError>,
 }
 
-/// A shard without its object is replayed from the backup of its log, for these topics.
+/// A shard whose object is missing or may lag is replayed from the backup of its log, for these topics.
 pub async fn group_offsets(
     bucket: &Bucket,
+    layout: &Layout,
     keys: &BackupKeys,
     topics: &[SavedTopic],
 ) -> Result<SavedGroups, RemoteError> {
     let (mut shards, mut errors) = (Vec::new(), Vec::new());
+    let catalog = Catalog::for_restore(bucket, layout);
+    catalog.load().await?;
     let objects = bucket.list(&keys.dir).await?;
     let mut unsaved: BTreeSet<i32> =
         objects.iter().filter_map(|object| keys.shard_of_records(&object.key)).collect();
+    unsaved.extend(catalog.logs_below(&keys.dir).iter().filter_map(|log| keys.shard_of_log(log)));
     unsaved.retain(|shard| {
         let key = keys.offsets(*shard);
         objects.iter().all(|object| object.key != key)
     });
     for shard in unsaved {
-        match replayed_offsets(bucket, keys, shard, topics).await {
-            Ok(replayed) => shards.push(replayed),
-            Err(error) => errors.push(error),
-        }
+        let mut replayed = Backup::default();
+        errors.extend(catch_up(&mut replayed, (bucket, &catalog), (keys, shard), topics).await.err());
+        shards.push(replayed);
     }
     for object in objects {
-        if keys.is_offsets(&object.key) {
+        if let Some(shard) = keys.shard_of_offsets(&object.key) {
             match Backup::<GroupOffsets>::read(bucket, &object.key).await {
+                Ok(Some((mut saved, _))) if saved.state.may_lag => {
+                    errors
+                        .extend(catch_up(&mut saved, (bucket, &catalog), (keys, shard), topics).await.err());
+                    shards.push(saved);
+                }
                 Ok(shard) => shards.extend(shard.map(|(shard, _)| shard)),
                 Err(error) => errors.push(error),
             }
@@ -262,16 +288,32 @@ pub async fn group_offsets(
     Ok(saved)
 }
 
-/// The log has no offsets of share groups.
-async fn replayed_offsets(
-    bucket: &Bucket,
-    keys: &BackupKeys,
-    shard: i32,
+/// Takes the committed offsets from the backup of the shard's log, if that is newer. It has none of share groups.
+async fn catch_up(
+    saved: &mut Backup<GroupOffsets>,
+    (bucket, catalog): (&Bucket, &Arc<Catalog>),
+    (keys, shard): (&BackupKeys, i32),
     topics: &[SavedTopic],
-) -> Result<Backup<GroupOffsets>, RemoteError> {
-    let log = log_copies::whole_generation(bucket, &keys.generations(shard), Selection::Live).await?;
-    let mut groups = point_offsets::replay(bucket, &log, topics, i64::MAX).await?;
-    groups.retain(|_, group| !group.is_share);
+) -> Result<(), RemoteError> {
+    let log =
+        log_copies::whole_generation(bucket, catalog, &keys.generations(shard), Selection::Live).await?;
     let written_ms = log.manifest.segments.last().map_or(0, |last| last.appended_ms.1);
-    Ok(Backup { leader_epoch: 0, written_ms, state: GroupOffsets { groups } })
+    if written_ms < saved.written_ms - CLOCK_ERROR_MS {
+        return Ok(());
+    }
+    let replayed = point_offsets::replay(bucket, &log, topics, i64::MAX).await?;
+    let gap = log.gaps().first().copied();
+    let is_certain = gap.is_none() && written_ms > saved.written_ms + CLOCK_ERROR_MS;
+    saved.state.groups.retain(|_, group| group.is_share || !is_certain);
+    for (id, group) in replayed.into_iter().filter(|(_, group)| !group.is_share) {
+        let offsets = &mut saved.state.groups.entry(id).or_default().offsets;
+        for (topic_id, partitions) in group.offsets {
+            offsets.entry(topic_id).or_default().extend(partitions);
+        }
+    }
+    saved.written_ms = saved.written_ms.max(written_ms);
+    let lost = |(from, to): (i64, i64)| {
+        RemoteError::damaged(&log.dir, format!("it lacks the offsets {from} to {}", to - 1))
+    };
+    gap.map(lost).map_or(Ok(()), Err)
 }

@@ -8,8 +8,10 @@ use bucket::{Bucket, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::batch::{Batch, batches};
 
+use super::bundled::{self, BundledSegments};
 use super::cut::Tail;
 use super::listing::{self, Listing};
+use crate::bundles::Catalog;
 use crate::error::{RemoteError, repeated};
 use crate::layout::{PartitionKeys, base_offset_of};
 use crate::manifest::{Manifest, RemoteSegment};
@@ -43,6 +45,10 @@ pub(super) struct Stored {
     pub(super) missing: BTreeSet<String>,
     /// What stands in for the indexes that are absent or unreadable, by the name of the segment.
     pub(super) reindexed: BTreeMap<String, Arc<Reindexed>>,
+    /// The segments whose records are in bundles.
+    pub(super) bundled: BundledSegments,
+    /// The end of the log in the bucket, whichever records are selected.
+    pub(super) source_end: Option<i64>,
     /// What follows the segments. None if they end where the source's copies end.
     pub(super) tail: Option<Tail>,
     /// The partition also has records that were set aside and are not selected.
@@ -54,10 +60,14 @@ impl Stored {
     /// manifest.
     pub(super) async fn unchecked(
         bucket: &Bucket,
+        catalog: &Arc<Catalog>,
         keys: &PartitionKeys,
         selection: Selection,
     ) -> Result<Stored, RemoteError> {
-        let Listing { manifest, is_rebuilt } = listing::read(bucket, keys, i64::MAX).await?;
+        catalog.load().await?;
+        let Listing { mut manifest, is_rebuilt } = listing::read(bucket, keys, i64::MAX).await?;
+        let bundled = bundled::complete(bucket, catalog, keys, &mut manifest).await?;
+        let source_end = Some(manifest.end());
         let has_set_aside = !manifest.abandoned.is_empty() && !matches!(selection, Selection::SetAside(_));
         let manifest = match selection {
             Selection::Live => manifest.live(),
@@ -67,21 +77,30 @@ impl Stored {
                 run.map(|run| run.manifest).unwrap_or_default()
             }
         };
-        Ok(Stored { dir: keys.dir.clone(), manifest, is_rebuilt, has_set_aside, ..Stored::default() })
+        Ok(Stored {
+            dir: keys.dir.clone(),
+            manifest,
+            is_rebuilt,
+            has_set_aside,
+            bundled,
+            source_end,
+            ..Stored::default()
+        })
     }
 
     pub(super) async fn checked(
         bucket: &Bucket,
+        catalog: &Arc<Catalog>,
         keys: &PartitionKeys,
         selection: Selection,
     ) -> Result<Stored, RemoteError> {
-        let mut stored = Stored::unchecked(bucket, keys, selection).await?;
+        let mut stored = Stored::unchecked(bucket, catalog, keys, selection).await?;
         for _ in 0..ATTEMPTS_MAX {
             stored.check(bucket).await?;
             if stored.missing.is_empty() && stored.reindexed.is_empty() {
                 return Ok(stored);
             }
-            match Stored::unchecked(bucket, keys, selection).await? {
+            match Stored::unchecked(bucket, catalog, keys, selection).await? {
                 newer if newer.manifest != stored.manifest => stored = newer,
                 _ => return Ok(stored),
             }
@@ -96,15 +115,16 @@ impl Stored {
 
     /// Finds the missing segments. It compares the sizes of the records, and reads the indexes.
     pub(super) async fn check(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
-        if self.manifest.segments.is_empty() {
+        let listed: Vec<&RemoteSegment> =
+            self.manifest.segments.iter().filter(|one| !self.bundled.contains_key(&one.name)).collect();
+        if listed.is_empty() {
             return Ok(());
         }
         let keys = self.keys();
         let sizes = sizes(bucket, &keys).await?;
-        let checks: Vec<_> =
-            self.manifest.segments.iter().map(|one| is_intact(bucket, &keys, one, &sizes)).collect();
+        let checks: Vec<_> = listed.iter().map(|one| is_intact(bucket, &keys, one, &sizes)).collect();
         let intact: Vec<bool> = stream::iter(checks).buffered(READS_MAX).try_collect().await?;
-        let all = self.manifest.segments.iter().zip(intact);
+        let all = listed.into_iter().zip(intact);
         let flawed: Vec<RemoteSegment> =
             all.filter(|(_, is_intact)| !is_intact).map(|(one, _)| one.clone()).collect();
         self.missing = flawed.iter().map(|one| one.name.clone()).collect();
@@ -130,10 +150,31 @@ impl Stored {
         Ok(())
     }
 
+    /// The index of a segment that has no intact one in the bucket.
+    pub(super) fn index_in_memory(&self, name: &str) -> Option<&SegmentIndex> {
+        self.reindexed
+            .get(name)
+            .map(|one| &one.index)
+            .or_else(|| self.bundled.get(name).map(|one| &one.index))
+    }
+
+    /// Downloads and verifies a block of a segment.
+    pub(super) async fn batches(
+        &self,
+        bucket: &Bucket,
+        name: &str,
+        block: &Block,
+    ) -> Result<Vec<Batch>, RemoteError> {
+        match self.bundled.get(name) {
+            Some(bundled) => Ok(batches(bundled.records(bucket).await?).map_while(Result::ok).collect()),
+            None => read_block(bucket, &self.keys().records(name), block).await,
+        }
+    }
+
     /// The index of a segment that is not missing.
     pub(super) async fn index(&self, bucket: &Bucket, name: &str) -> Result<SegmentIndex, RemoteError> {
-        match self.reindexed.get(name) {
-            Some(rebuilt) => Ok(rebuilt.index.clone()),
+        match self.index_in_memory(name) {
+            Some(index) => Ok(index.clone()),
             None => SegmentIndex::load(bucket, &self.keys(), name).await,
         }
     }
@@ -141,8 +182,8 @@ impl Stored {
     /// The index of the segment with an offset, if there is one.
     async fn index_at(&self, bucket: &Bucket, offset: i64) -> Result<Option<SegmentIndex>, RemoteError> {
         let Some(segment) = self.manifest.segment_of(offset) else { return Ok(None) };
-        match self.reindexed.get(&segment.name) {
-            Some(rebuilt) => Ok(Some(rebuilt.index.clone())),
+        match self.index_in_memory(&segment.name) {
+            Some(index) => Ok(Some(index.clone())),
             None => intact_index(bucket, &self.keys(), &segment.name).await,
         }
     }
@@ -178,7 +219,6 @@ impl Stored {
         offsets: Range<i64>,
         mut visit: impl FnMut(Batch, &SegmentIndex),
     ) -> Result<(), RemoteError> {
-        let keys = self.keys();
         for segment in self.manifest.segments_from(offsets.start).iter().filter(|one| self.has(one)) {
             let own = offsets.start.max(segment.base_offset)..offsets.end.min(segment.end_offset);
             if own.is_empty() {
@@ -188,7 +228,7 @@ impl Stored {
             let blocks =
                 index.blocks.iter().take(index.block_of(own.end - 1) + 1).skip(index.block_of(own.start));
             for block in blocks {
-                let batches = read_block(bucket, &keys.records(&segment.name), block).await?.into_iter();
+                let batches = self.batches(bucket, &segment.name, block).await?.into_iter();
                 batches
                     .filter(|one| own.contains(&one.header.base_offset.0))
                     .for_each(|one| visit(one, &index));
@@ -211,6 +251,10 @@ impl Stored {
         let keys = self.keys();
         let mut damaged = Vec::new();
         for segment in self.manifest.segments.iter().filter(|one| self.has(one)) {
+            if self.bundled.contains_key(&segment.name) {
+                // Its records were verified when they were found.
+                continue;
+            }
             let key = keys.records(&segment.name);
             let mut from = segment.base_offset;
             for block in self.index(bucket, &segment.name).await?.blocks {

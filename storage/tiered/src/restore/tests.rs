@@ -72,14 +72,19 @@ fn source() -> Source {
     Source { dir: dir(1), selection: Selection::Live, time_ms: None, is_compacted: false }
 }
 
+async fn plan(bucket: &Bucket) -> Result<Plan, RemoteError> {
+    Plan::all(bucket, &Catalog::for_restore(bucket, &dir(1).layout), &source(), 0).await
+}
+
 async fn restore(bucket: &Bucket) -> Result<Receipt, RemoteError> {
-    Plan::all(bucket, &source(), 0).await?.copy(bucket, (&source(), &dir(2)), 0, &|_| {}).await
+    plan(bucket).await?.copy(bucket, (&source(), &dir(2)), 0, &|_| {}).await
 }
 
 async fn restore_until_done(bucket: Bucket) -> Receipt {
     loop {
         if let Ok(receipt) = restore(&bucket).await {
-            return receipt;
+            // A stored receipt lacks this field.
+            return Receipt { source_end: None, ..receipt };
         }
     }
 }
@@ -124,7 +129,7 @@ fn a_restore_continues_if_the_source_deletes_a_segment_meanwhile() {
         let keys = dir(1).partition(0);
         let mut manifest: Manifest = document(&source, &keys.manifest());
         manifest.advance_start(2);
-        let plan = Plan::all(&bucket, &self::source(), 0).await?;
+        let plan = plan(&bucket).await?;
         source.insert(&keys.manifest(), manifest.encode());
         source.remove(&keys.index("0"));
         plan.copy(&bucket, (&self::source(), &dir(2)), 0, &|_| {}).await
@@ -152,7 +157,7 @@ fn a_copy_that_the_store_confirms_but_lacks_is_repeated() {
     let store = store_with_shortened_segment(1);
     let (faulty, key) = (store.clone(), dir(2).partition(0).records("0"));
     simulate(&store, |bucket| async move {
-        let plan = Plan::all(&bucket, &source(), 0).await.expect("the store works");
+        let plan = plan(&bucket).await.expect("the store works");
         let losses = std::sync::atomic::AtomicUsize::new(0);
         let lose_once = |_| {
             if faulty.object(&key).is_some() && losses.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0

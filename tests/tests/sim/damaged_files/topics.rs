@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::batch::{BatchBuilder, BatchOptions};
+use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Records, Uuid};
+use tests::sim::Cluster;
 use tests::sim::client::{produce_request, produced};
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
 use tests::sim::tiered::requests::{self, Read};
+use tests::sim::tiered::restored;
 use tests::sim::transactions::producer::{Library, Producer};
+use tiered::restore::Selection;
 use wire::client::Node;
 
 use super::BROKERS;
@@ -25,6 +29,8 @@ const TOPICS: [(&str, &[(&str, &str)]); 5] = [
     ("tiered", &[TIERED, ("local.retention.bytes", "1200")]),
     (COPIED, &[TIERED]),
 ];
+/// Its segment never closes, so the bucket has its records only in bundles.
+const BUNDLED: &str = "bundled";
 const ABORTED: &str = "aborted";
 const KEYS: u64 = 12;
 
@@ -36,10 +42,15 @@ pub(super) struct Topic {
     start: i64,
 }
 
-pub(super) async fn create(connections: &Connections) -> BTreeMap<&'static str, Topic> {
+pub(super) async fn create(connections: &Connections, has_copy_delay: bool) -> BTreeMap<&'static str, Topic> {
     let mut topics = BTreeMap::new();
-    for (name, configs) in TOPICS {
-        let configs = [configs, &[("internal.segment.bytes", "500")]].concat();
+    let mut all = TOPICS.to_vec();
+    all.extend(has_copy_delay.then_some((BUNDLED, &[TIERED][..])));
+    for (name, configs) in all {
+        let segment_bytes = if name == BUNDLED { "1000000" } else { "500" };
+        let mut configs = [configs, &[("internal.segment.bytes", segment_bytes)]].concat();
+        configs
+            .extend((has_copy_delay && name == COMPACTED).then_some(("weir.remote.backup.enable", "true")));
         let id =
             requests::create_topic(&connections.client.any(), name, &[&BROKERS], &configs).await.unwrap();
         topics.insert(name, Topic { name, id, acknowledged: BTreeMap::new(), start: 0 });
@@ -119,11 +130,25 @@ impl Topic {
                 break;
             }
         }
+        self.fault_in(&read, &format!("the read ended at {offset} with {result:?}"))
+    }
+
+    /// The same for a restore from the bucket.
+    pub(super) async fn fault_of_restore(&self, cluster: &Cluster, endpoints: &Endpoints) -> Option<String> {
+        if ![BUNDLED, COPIED, COMPACTED].contains(&self.name) {
+            return None;
+        }
+        let id = PartitionId { topic_id: self.id, partition: 0 };
+        let source = restored::source(id, Selection::Live, self.name == COMPACTED);
+        let plan = restored::plan(cluster, &endpoints.host, &source, 0).await;
+        let read = restored::records(cluster, &endpoints.host, &source, &plan).await;
+        self.fault_in(&read.into_iter().collect(), &format!("a restore has the gaps {:?}", plan.gaps()))
+    }
+
+    fn fault_in(&self, read: &BTreeMap<i64, String>, detail: &str) -> Option<String> {
         let name = self.name;
         let lost = self.acknowledged.iter().find(|(offset, value)| read.get(offset) != Some(value));
-        let lost = lost.map(|(at, _)| {
-            format!("lost or changed: {name} at {at}; the read ended at {offset} with {result:?}")
-        });
+        let lost = lost.map(|(at, _)| format!("lost or changed: {name} at {at}; {detail}"));
         let aborted = read.iter().find(|(_, value)| *value == ABORTED);
         lost.or(aborted.map(|(at, _)| format!("an aborted record appears: {name} at {at}")))
     }

@@ -20,7 +20,7 @@ const COMPACTED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..ONE_BRO
 
 impl Case {
     /// Writes records with the same key, and waits for a second.
-    async fn update(&self, count: usize) {
+    pub(super) async fn update(&self, count: usize) {
         for _ in 0..count {
             let send = async |node: wire::client::Node| {
                 let mut batch = BatchBuilder::new(BatchOptions::default());
@@ -53,7 +53,7 @@ impl Case {
         found.unwrap().point.is_some_and(|point| point.time_ms == time_ms)
     }
 
-    fn count_objects(&self, part_of_key: &str) -> usize {
+    pub(super) fn count_objects(&self, part_of_key: &str) -> usize {
         self.cluster.store.keys().iter().filter(|key| key.contains(part_of_key)).count()
     }
 }

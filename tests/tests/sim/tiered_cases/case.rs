@@ -12,6 +12,8 @@ use host::Fs;
 use host::sim::CrashKind;
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::ids::PartitionId;
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::{ErrorCode, Records, Uuid};
 use tests::sim::client::{produce_request, produced};
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
@@ -149,6 +151,16 @@ impl Case {
 
     pub(super) async fn configure_brokers(&self, configs: &[(&str, &str)]) {
         requests::configure(&self.any(), (OF_BROKERS, ""), configs).await.unwrap();
+        self.sleep(3).await;
+    }
+
+    pub(super) async fn lower_weir_version(&self, max_version_level: i16) {
+        const UNSAFE_DOWNGRADE: i8 = 3;
+        let (feature, upgrade_type) = ("weir.version".into(), UNSAFE_DOWNGRADE);
+        let feature_updates =
+            vec![FeatureUpdateKey { feature, max_version_level, upgrade_type, ..Default::default() }];
+        let request = UpdateFeaturesRequest { feature_updates, timeout_ms: 5000, ..Default::default() };
+        assert_eq!(self.any().call(&request).await.unwrap().error_code, 0);
         self.sleep(3).await;
     }
 

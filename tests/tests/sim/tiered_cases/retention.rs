@@ -232,6 +232,10 @@ fn an_idle_partition_is_copied_within_its_limit() {
         &[("weir.remote.copy.max.delay.ms", "20000"), ("remote.copy.lag.ms", "3600000")],
     ] {
         simulate(with_configs(configs), async |case: Case| {
+            if configs[0].0 != "segment.ms" {
+                // From the next level on, bundles meet the copy delay.
+                case.lower_weir_version(2).await;
+            }
             let (start_ms, oldest) =
                 (case.now_ms(), || case.replica(11).remote_status().unwrap().uncopied_since_ms);
             // The time of the append counts, not that of the producer.

@@ -43,8 +43,7 @@ fn an_earlier_point_has_deleted_topics_expired_records_and_the_offsets_of_that_t
     lost.weir("group reset-offsets billing -t kept:0 --to-latest --execute");
     lost.weir("group reset-offsets new -t kept:0 --to-latest --execute");
     lost.create("later", "-p 1");
-    wait_for_copy(&kept, 0, 8);
-    wait_for_point(&site, &time);
+    wait_for_point(&site, &moment());
     lost.weir("config set topic kept retention.ms=1");
     lost.weir("topic delete deleted");
     wait_for_deleted_ms(&deleted);

@@ -9,6 +9,8 @@ use super::points::{moment, wait_for_point};
 use super::*;
 
 const QUICK: &str = "weir.remote.copy.max.delay.ms=500";
+/// Puts every record into a segment of the bucket. A copy delay would leave the last ones in bundles.
+const ROLLING: &str = "-c segment.ms=250";
 
 fn objects(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     files(dir).into_keys().filter(|path| path.to_str().unwrap().ends_with(suffix)).collect()
@@ -17,9 +19,9 @@ fn objects(dir: &Path, suffix: &str) -> Vec<PathBuf> {
 #[test]
 fn a_restore_rebuilds_manifests_and_indexes_and_names_the_objects_that_move_its_point() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
-    let dir = lost.create("t", &format!("-p 4 {TIERED}"));
+    let dir = lost.create("t", &format!("-p 4 {TIERED} {ROLLING}"));
     let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
     lost.fill("t", 3, 1);
     wait_for_copy(&dir, 3, 1);
@@ -104,7 +106,7 @@ fn a_cluster_that_waits_for_its_restore_keeps_consumers_out_until_their_offsets_
 fn a_running_cluster_checks_its_own_backup_and_the_list_of_sources_names_the_original() {
     let bucket = tempfile::tempdir().unwrap();
     let source = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
-    let dir = source.create("t", &format!("-p 1 {TIERED}"));
+    let dir = source.create("t", &format!("-p 1 {TIERED} {ROLLING}"));
     source.fill("t", 0, 2);
     wait_for_copy(&dir, 0, 2);
     let check = "cluster restore --dry-run --own --max-age";
@@ -154,7 +156,7 @@ fn the_offsets_of_share_groups_are_saved_within_the_copy_delay_and_a_point_witho
 #[test]
 fn a_damaged_backup_is_copied_again_and_lost_offsets_come_from_their_log() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
     lost.fill("state", 0, 2);

@@ -162,7 +162,8 @@ impl Content {
         // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
         let keys = BackupKeys::new(&layout, &lineage);
         let topics = backup.as_ref().map_or(&[][..], |backup| &backup.state.topics);
-        let groups = restore::group_offsets(&destination.bucket, &keys, topics).await.map_err(to_message)?;
+        let groups =
+            restore::group_offsets(&destination.bucket, &layout, &keys, topics).await.map_err(to_message)?;
         let copied_ends = restore::copied_ends(&destination.bucket, &keys).await.map_err(to_message)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
         let Some(mut query) = query else {
@@ -235,7 +236,8 @@ impl Content {
         self.note_other_topics(destination, remarks).await;
     }
 
-    /// A partition without any object looks like one that never had records, except in the progress of the brokers.
+    /// A partition without any object looks like one that never had records, except in the progress of the brokers. The
+    /// same holds for the records of the newest bundle.
     fn note_lost_partitions(
         &self,
         wanted: &[Wanted],
@@ -245,16 +247,19 @@ impl Content {
     ) {
         for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_in_bucket()) {
             let receipts = restored.iter().flat_map(|restored| &restored.receipts).zip(0..);
-            for (_, partition) in
-                receipts.filter(|(receipt, _)| receipt.end_offset == 0 && receipt.gaps.is_empty())
-            {
-                if let Some(end @ 1..) = self.copied_ends.get(&(topic.source.dir.id.to_string(), partition)) {
-                    let name = &topic.name;
-                    let text = format!(
+            for (receipt, partition) in receipts.filter(|(receipt, _)| receipt.gaps.is_empty()) {
+                let (name, from) = (&topic.name, receipt.source_end.unwrap_or(i64::MAX));
+                let text = match self.copied_ends.get(&(topic.source.dir.id.to_string(), partition)) {
+                    Some(end @ 1..) if receipt.end_offset == 0 => format!(
                         "all objects of partition {partition} of {name} are missing; it was copied up to offset {end}"
-                    );
-                    report::flaw(remarks, is_dry_run, text);
-                }
+                    ),
+                    Some(&end) if from < end && !receipt.has_set_aside => format!(
+                        "the objects of offsets {} of partition {partition} of {name} are missing",
+                        report::ranges(&[(from, end)])
+                    ),
+                    _ => continue,
+                };
+                report::flaw(remarks, is_dry_run, text);
             }
         }
     }

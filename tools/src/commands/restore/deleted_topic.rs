@@ -110,7 +110,9 @@ async fn wanted(
             "a restored topic needs remote.storage.enable=true, because its records are in the bucket".into(),
         );
     }
-    let partitions = restore::partition_count(&destination.bucket, &source.dir).await.map_err(to_message)?;
+    let catalog = destination.catalog(&source.dir.layout);
+    let partitions =
+        restore::partition_count(&destination.bucket, &catalog, &source.dir).await.map_err(to_message)?;
     Ok(Wanted {
         name: args.new_name.clone().unwrap_or(entry.name),
         partitions: partitions.max(entry.partitions),

@@ -114,9 +114,10 @@ async fn plans(destination: &Destination, topic: &Wanted) -> Result<Vec<Plan>, S
     if let Some(plans) = &topic.plans {
         return Ok(plans.clone());
     }
+    let catalog = &destination.catalog(&topic.source.dir.layout);
     let plan = |partition| async move {
         match topic.is_in_bucket() {
-            true => Plan::all(&destination.bucket, &topic.source, partition).await,
+            true => Plan::all(&destination.bucket, catalog, &topic.source, partition).await,
             false => Ok(Plan::default()),
         }
     };

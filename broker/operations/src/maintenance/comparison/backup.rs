@@ -66,6 +66,6 @@ impl Comparison<'_> {
             }
             self.pause(segment.size_bytes).await?;
         }
-        Ok(None)
+        Ok(remote.verify_pieces(manifest).await?)
     }
 }

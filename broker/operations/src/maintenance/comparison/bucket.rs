@@ -48,6 +48,7 @@ impl Comparison<'_> {
         if self.partition.role() != Role::Leader {
             return if self.purpose == Purpose::Request { Err(Stop::NotLeader) } else { Ok(()) };
         }
+        self.check_bundles(&remote).await?;
         let remote_only = self.partition.offsets().log_start.0..self.partition.local_start().0;
         let Some(manifest) = self.load_manifest(&remote, &remote_only).await? else {
             let detail = "the bucket has no manifest of the partition; restore its objects, or give up these offsets with \
@@ -87,6 +88,24 @@ impl Comparison<'_> {
                 self.report.findings.push(finding(&flaw, true));
             }
         }
+        Ok(())
+    }
+
+    /// The leader's next round copies the records of a damaged bundle again.
+    async fn check_bundles(&mut self, remote: &RemoteLog) -> Result<(), Stop> {
+        let (logs, manifest) = (self.logs, remote.manifest().unwrap_or_default());
+        let tail = remote.tail(&manifest);
+        let (Some(last), Some(store)) = (tail.last, &logs.replicas.remote) else { return Ok(()) };
+        self.pause(tail.size_bytes).await?;
+        let Some(flaw) = remote.verify_pieces(&manifest).await? else { return Ok(()) };
+        let deadline = logs.host.clock().now() + REPLACE_WAIT;
+        while remote.saved_end() < last.end() && logs.host.clock().now() < deadline {
+            self.partition.request_tiering();
+            store.hasten_bundle();
+            logs.host.clock().sleep(POLL_INTERVAL).await;
+            self.pause(0).await?;
+        }
+        self.report.findings.push(finding(&flaw, remote.saved_end() >= last.end()));
         Ok(())
     }
 

@@ -1,0 +1,54 @@
+//! Tests the commands with records that are only in bundles.
+
+use super::points::{moment, wait_for_point};
+use super::*;
+
+/// The long interval keeps the broker from merging or checking the bundles by itself.
+const BUNDLED: &[&str] =
+    &[CLUSTER_ID, "weir.remote.copy.max.delay.ms=500", "weir.remote.backup.interval.ms=3600000"];
+
+/// The bundles that have this text, and its position in each.
+fn bundles_with(site: &Site, text: &str) -> Vec<(PathBuf, usize)> {
+    let find = |path: PathBuf| {
+        let at = std::fs::read(&path).ok()?.windows(text.len()).position(|bytes| bytes == text.as_bytes())?;
+        Some((path, at))
+    };
+    files(&site.dir.join("bundles")).into_keys().filter_map(find).collect()
+}
+
+#[test]
+fn the_check_finds_damaged_and_missing_bundles_and_verify_repairs_them() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::start(1, bucket.path(), BUNDLED);
+    site.create("t", "-p 1 -c remote.storage.enable=true");
+    site.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    wait_for_point(&site, &moment());
+    for value in ["first", "second"] {
+        ["t", "state"]
+            .iter()
+            .for_each(|topic| drop(site.weir(&format!("produce {topic} -k : -v {value}:{value}-{topic}"))));
+        wait_for_point(&site, &moment());
+    }
+    let check = "cluster restore --dry-run --own";
+    for topic in ["t", "state"] {
+        let (path, at) = bundles_with(&site, &format!("first-{topic}")).remove(0);
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[at] ^= 1;
+        plant(&path, &bytes);
+        site.cli.assert_fails(check, "the objects of offsets 0 to 0 are missing or unreadable");
+        assert!(site.weir(&format!("partition verify {topic}")).contains("repaired"));
+        LONG_WAIT.until("the backup is intact", || site.cli.run(check).code == 0);
+    }
+    site.weir("produce t -v newest");
+    wait_for_point(&site, &moment());
+    std::fs::remove_file(bundles_with(&site, "newest").remove(0).0).unwrap();
+    site.cli.assert_fails(check, "the objects of offsets 2 to 2 of partition 0 of t are missing");
+    assert!(site.weir("partition verify t").contains("repaired"));
+
+    let records = ["t", "state"].map(|topic| site.records(topic, "-p 0"));
+    for (topic, records) in ["t", "state"].into_iter().zip(records) {
+        site.weir(&format!("topic delete {topic}"));
+        site.weir(&format!("topic restore {topic}"));
+        assert_eq!(site.records(topic, "-p 0"), records);
+    }
+}
