@@ -107,8 +107,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let timeout_ms = request.timeout_ms;
-    let produce = Produce::new(&broker, &cx, &image, &request);
+    let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
+    let is_stopped = broker.check_writes(&cx).is_err();
+    let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -318,19 +319,11 @@ struct Produce<'a> {
     is_stopped: bool,
     acks: i16,
     timeout_ms: i32,
-    transactional_id: Option<&'a Str>,
     /// When schema validation began.
     received: OnceLock<Instant>,
 }
 
-impl<'a> Produce<'a> {
-    fn new(broker: &'a Arc<Broker>, cx: &'a Context, image: &'a Image, request: &'a ProduceRequest) -> Self {
-        let (acks, timeout_ms, received) = (request.acks, request.timeout_ms, OnceLock::new());
-        let is_stopped = broker.check_writes(cx).is_err();
-        let transactional_id = request.transactional_id.as_ref();
-        Produce { broker, cx, image, is_stopped, acks, timeout_ms, transactional_id, received }
-    }
-
+impl Produce<'_> {
     /// Whether the request has null records for a partition that it could otherwise write to.
     fn has_null_records(&self, request: &ProduceRequest) -> bool {
         request.topic_data.iter().any(|topic| {
@@ -435,12 +428,8 @@ impl<'a> Produce<'a> {
         };
         waiting.flushes.extend(flush.map(|flush| (at, flush)));
         if self.acks == -1 {
-            waiting.add_commit(
-                at,
-                partition.committed(appended.last_offset, leader_epoch),
-                partition,
-                settings,
-            );
+            let commit = partition.committed(appended.last_offset, leader_epoch);
+            waiting.add_commit(at, commit, partition, settings);
         }
         accepted(index, &appended)
     }

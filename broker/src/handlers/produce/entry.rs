@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::zones::Via;
-use protocol::ErrorCode;
 use protocol::batch::Batch;
 use protocol::ids::Offset;
 use protocol::messages::envelope_request::CarriedBatch;
 use protocol::messages::envelope_response::AppendResult;
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
+use protocol::{ErrorCode, Str};
 
 use super::verification::{Target, Verifier};
 use super::{PendingCommit, Produce, ResponseIndex, Waiting, refused};
@@ -39,7 +39,7 @@ impl Produce<'_> {
         match target.verifier {
             Verifier::ThisRequest => None,
             Verifier::None if self.is_ordinary(settings) => None,
-            Verifier::None | Verifier::AppendCall => self.route_at_entry(target, settings, bytes),
+            Verifier::None | Verifier::AppendCall { .. } => self.route_at_entry(target, settings, bytes),
         }
     }
 
@@ -59,7 +59,8 @@ impl Produce<'_> {
                 return Some(route);
             }
         }
-        (target.verifier == Verifier::AppendCall || parcels.has_queue(self.cx, id)).then_some(Route::Direct)
+        (matches!(target.verifier, Verifier::AppendCall { .. }) || parcels.has_queue(self.cx, id))
+            .then_some(Route::Direct)
     }
 
     /// Returns a placeholder, which `wait_for_commits` replaces.
@@ -73,12 +74,14 @@ impl Produce<'_> {
         let (partition, header, requires_min_isr) =
             (Arc::clone(&target.partition), batch.header, self.acks == -1);
         let settings = self.settings(&partition);
-        let transaction =
-            self.transactional_id.filter(|_| target.verifier == Verifier::AppendCall).map(|id| Transaction {
-                id: id.detached(),
+        let transaction = match &target.verifier {
+            Verifier::AppendCall { transactional_id } => Some(Transaction {
+                id: Str::clone(transactional_id),
                 producer: (header.producer_id.0, header.producer_epoch),
                 produce_version: self.cx.version,
-            });
+            }),
+            Verifier::None | Verifier::ThisRequest => None,
+        };
         let (expected_offset, stream_shard) = (data.expected_offset, data.stream_shard);
         let conditions =
             CarriedBatch { requires_min_isr, expected_offset, stream_shard, ..Default::default() };

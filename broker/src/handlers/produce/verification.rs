@@ -37,12 +37,13 @@ pub(super) struct Target {
 }
 
 /// Where the transaction of a batch is verified.
-#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verifier {
     None,
     ThisRequest,
     /// The batch waits in a queue first, and the leader may be another broker.
-    AppendCall,
+    AppendCall {
+        transactional_id: Box<Str>,
+    },
 }
 
 impl Target {
@@ -79,7 +80,11 @@ impl Produce<'_> {
         if batches.iter().all(|(_, header)| producer_of(header) == producer) {
             batches.retain_mut(|(target, _)| {
                 let defers = self.defers_verification(&target.partition);
-                target.verifier = if defers { Verifier::AppendCall } else { Verifier::ThisRequest };
+                target.verifier = if defers {
+                    Verifier::AppendCall { transactional_id: Box::new(transactional_id.detached()) }
+                } else {
+                    Verifier::ThisRequest
+                };
                 !defers
             });
             verify_batches(self.broker, transactional_id, self.cx.version, batches).await;

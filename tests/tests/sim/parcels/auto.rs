@@ -9,6 +9,10 @@ use super::writer::{LOAD, Load, NO_ERRORS, errors};
 /// Lets small batches reach the rate at which the bucket pays.
 const CHEAP_STORE: Settings = &[("weir.replication.bucket.break.even.bytes", "500")];
 
+fn names_a_client(rig: &Rig) -> bool {
+    rig.sum(|metrics| u64::from(format!("{metrics:?}").contains("weir_zone=r"))) > 0
+}
+
 /// The records that a producer in a follower's zone writes as fast as it can, and the PUTs.
 fn records(via: &str, partitions: i32, in_flight: usize) -> (usize, u64) {
     let rig = Rig::new(via, partitions, CHEAP_STORE);
@@ -17,6 +21,7 @@ fn records(via: &str, partitions: i32, in_flight: usize) -> (usize, u64) {
     let load = Load { partitions, in_flight, interval: Duration::ZERO, duration: 20 * SECOND, ..LOAD };
     let written = rig.finish(vec![rig.write(rig.partition(0).replicas[1], load)]);
     assert_eq!(errors(&written), NO_ERRORS);
+    assert_eq!(names_a_client(&rig), via == "auto");
     (written[0].offsets.len(), rig.sum(|it| it.puts.get()))
 }
 
@@ -37,7 +42,7 @@ fn sim_a_tuned_producer_uses_the_bucket() {
     let writer = rig.write(11, Load { duration: 300 * SECOND, ..LOAD });
     let share = rig.bucket_share(300 * SECOND);
     println!("{share} of the bytes went through the bucket");
-    assert!(share >= 0.95 && errors(&rig.finish(vec![writer])).is_empty());
+    assert!(share >= 0.95 && !names_a_client(&rig) && errors(&rig.finish(vec![writer])).is_empty());
 }
 
 #[test]

@@ -81,3 +81,15 @@ fn sim_overload_with_a_stalled_store_stays_in_the_budget_and_spares_other_topics
         assert_eq!(rig.sum(|it| it.memory_bytes.get() as u64), 0);
     }
 }
+
+#[test]
+fn sim_a_queue_that_stays_full_rejects_batches_without_reordering_them() {
+    let rig = Rig::new("bucket", 1, &[("weir.replication.bucket.memory.bytes", "1048576")]);
+    let replicas = rig.partition(0).replicas;
+    rig.cluster.world.partition(rig.cluster.machine(replicas[0]), rig.cluster.machine(replicas[1]));
+    let load = Load { partitions: 1, batch_bytes: 200_000, in_flight: 5, duration: SECOND, ..LOAD };
+    let writer = rig.write(replicas[1], load);
+    rig.run_for(6 * SECOND);
+    rig.cluster.world.heal_all();
+    assert!(!errors(&rig.finish(vec![writer])).is_empty());
+}

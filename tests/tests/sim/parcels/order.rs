@@ -6,7 +6,8 @@ use host::Task;
 use host::sim::CrashKind;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
-use protocol::messages::ProduceRequest;
+use protocol::messages::envelope_request::{CarriedBatch, CarriedRun};
+use protocol::messages::{EnvelopeRequest, ProduceRequest};
 use tests::sim::client::{produce_request, produced};
 use wire::client::Session;
 
@@ -199,4 +200,23 @@ fn sim_the_leader_checks_sequences_and_expected_offsets_for_an_entry() {
         request.topic_data[0].partition_data[0].expected_offset = offset;
         assert_eq!(case.result(case.call(request)), expected);
     }
+}
+
+#[test]
+fn sim_a_leader_rejects_an_append_call_with_a_damaged_batch_or_a_marker() {
+    let case = Case::new(0, Broken::default());
+    let bytes = |options: BatchOptions| case.rig.admin.batch(options, "a").to_bytes().unwrap().to_vec();
+    let intact = bytes(BatchOptions::default());
+    let (mut damaged, cut) = (intact.clone(), intact[..intact.len() - 1].to_vec());
+    damaged[65] ^= 1;
+    let marker = bytes(BatchOptions { control: true, ..BatchOptions::default() });
+    for (data, results) in [(damaged, Some(0)), (cut, Some(0)), (intact, Some(1)), (marker, None)] {
+        let batches = vec![CarriedBatch { is_attached: true, ..Default::default() }];
+        let runs = vec![CarriedRun { topic_id: case.rig.topic_id(), batches, ..Default::default() }];
+        let request = EnvelopeRequest { entry_id: 12, runs, request_data: data.into(), ..Default::default() };
+        let session = case.session.clone();
+        let response = case.rig.wait(async move { session.call_unadvertised(0, &request).await.ok() });
+        assert_eq!(response.map(|it| it.results.len()), results);
+    }
+    assert_eq!(case.values(), ["a"]);
 }
