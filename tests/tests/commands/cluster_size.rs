@@ -36,7 +36,8 @@ fn the_bucket_replaces_traffic_between_zones_by_requests_where_it_pays() {
     let [puts, gets, cost] = bill("100MiB/s", "bucket");
     assert_eq!([puts, gets], [65.7, 131.4], "25 objects a second, each with two readers");
     assert!(cost > puts * 5.0 + gets * 0.4 && cost < 1000.0, "{cost}");
-    assert_eq!(bill("100MiB/s", "auto"), [puts, gets, cost]);
+    let auto = bill("100MiB/s", "auto");
+    assert!(auto[..2] == [puts, gets] && auto[2] > cost && auto[2] < 1000.0, "{auto:?}");
     assert!(bill("300kB/s", "bucket")[2] > bill("300kB/s", "network")[2]);
     assert_eq!(bill("300kB/s", "auto")[..2], [0.0, 0.0]);
     let quiet = "--in 10kB/s --partitions 1000 --local-retention 1h --price-put 5";

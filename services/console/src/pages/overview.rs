@@ -72,7 +72,7 @@ async fn show(visit: Visit) -> Outcome {
             @if sees_cluster {
                 (widgets::stat("Partitions", Unit::Records.format(total(Measure::Leaders)), "with a leader"))
                 (widgets::stat("Groups", Unit::Records.format(total(Measure::Groups)), "of all types"))
-                (widgets::stat("Messages", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
+                (widgets::stat("Records", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
             }
             (tiles::of_deliveries(&visit, &evidence.deliveries))
             div.tiles id="summary" data-source=(visit.url(tiles::PATH)) data-keep {}
@@ -111,7 +111,7 @@ fn charts(visit: &Visit, history: &History) -> Markup {
     let traffic = [line("Produced", Measure::BytesIn), line("Consumed", Measure::BytesOut)];
     let latency = [line("Median", Measure::ProduceMedianMs), line("99th percentile", Measure::ProduceP99Ms)];
     let latency = latency.map(Line::without_zeros);
-    let mut lag = line("Unread messages of all groups", Measure::Lag);
+    let mut lag = line("Unread records of all groups", Measure::Lag);
     if history.problems().contains_key(&ProblemKind::NoLeader) {
         lag.gaps.push("The lag in partitions without a leader is missing.".to_owned());
     }

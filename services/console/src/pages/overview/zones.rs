@@ -34,13 +34,13 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let body = html! {
         @if sees_cluster {
             (chart::ranges(&visit))
-            div.charts { (chart::render(&visit, "Messages between zones", Unit::BytesPerSecond, &lines)) }
+            div.charts { (chart::render(&visit, "Records between zones", Unit::BytesPerSecond, &lines)) }
         }
         (table(&visit, &history))
         p.muted {
             "The zone of a broker is its " code { "broker.rack" } ". Clients in an unknown zone may or may not cross zones; "
             code { "weir.zone.subnets" } " gives them one. The topic setting " code { "weir.replication.via" }
-            " sends messages through the bucket instead."
+            " sends records through the bucket instead."
         }
     };
     visit.page(TITLE).crumb("Overview", visit.url("/")).refreshing().body(body)
@@ -58,7 +58,7 @@ fn table(visit: &Visit, history: &History) -> Markup {
     rows.sort_by(|a, b| total(b).total_cmp(&total(a)));
     let mut table = Table::new(visit, "Topics", rows)
         .filter(|row| &row.0)
-        .empty("No topic that you may see sends messages between zones now.")
+        .empty("No topic that you may see sends records between zones now.")
         .column(Column::new("Topic", |row: &Row| topic_link(visit, &row.0)).sorted(|a, b| a.0.cmp(&b.0)));
     for (at, (label, ..)) in CAUSES.into_iter().enumerate() {
         let cell = move |row: &Row| html! { (Unit::BytesPerSecond.format(row.1[at])) };

@@ -12,11 +12,17 @@ const BREAK_EVEN_BYTES: f64 = 145_000.0;
 
 /// The calls, fetches and references that order one batch and commit it.
 const CONTROL_BYTES_PER_BATCH: f64 = 600.0;
-/// Segments and backups are uploaded in parts of this size.
+/// Segments are uploaded in parts of this size.
 const PART_MIB: f64 = 8.0;
 /// The start and the end of its upload, its indexes and the manifest.
 const PUTS_PER_SEGMENT: f64 = 4.0;
-const BACKUP_PUTS_PER_DELAY: f64 = 4.0;
+/// A bundle, a summary of offsets, and the progress twice.
+const PUTS_PER_PERIOD: f64 = 4.0;
+const BUNDLE_MIB: f64 = 16.0;
+/// The default of `weir.remote.backup.interval.ms`.
+const PERIOD_SECONDS_MAX: f64 = 60.0;
+/// The part of the time in which `auto` measures a producer's rate on the network.
+const COMPARED_SHARE: f64 = 0.025;
 
 impl Estimate {
     pub(super) fn add_zone_traffic(&mut self, args: &ClusterSizeArgs) {
@@ -25,7 +31,9 @@ impl Estimate {
         let is_steered = args.replication_via != "network";
         let writable = if is_steered { factor.min(zones) } else { 1.0 };
         let readable = if args.fetch_from_follower { factor.min(zones) } else { writable };
-        let followers = if self.uses_bucket(args) { 0.0 } else { factor - (factor / zones).floor().max(1.0) };
+        let compared = if args.replication_via == "auto" { COMPARED_SHARE } else { 0.0 };
+        let on_network = if self.uses_bucket(args) { compared } else { 1.0 };
+        let followers = (on_network * (factor - (factor / zones).floor().max(1.0)) * 1000.0).round() / 1000.0;
         let mut rate = produced * (1.0 - writable / zones + followers) + consumed * (1.0 - readable / zones);
         let mut formula =
             format!("in x (1 - {writable} / zones + {followers} followers) + out x (1 - {readable} / zones)");
@@ -72,8 +80,12 @@ impl Estimate {
             puts.push((produced / PART_MIB + PUTS_PER_SEGMENT * segments, formula));
         }
         if let Some(delay) = args.copy_delay {
-            let formula = format!("brokers x {BACKUP_PUTS_PER_DELAY} / {delay} s + in / {PART_MIB} MiB");
-            puts.push((brokers * BACKUP_PUTS_PER_DELAY / delay + produced / PART_MIB, formula));
+            let period = (delay / 2.0).clamp(0.1, PERIOD_SECONDS_MAX);
+            let formula = format!("brokers x {PUTS_PER_PERIOD} / {period} s + in / {BUNDLE_MIB} MiB");
+            puts.push((brokers * PUTS_PER_PERIOD / period + produced / BUNDLE_MIB, formula));
+            // A partition with that much in bundles gets objects of its own.
+            let copies = (produced / PART_MIB).min(self.get("partitions") / period);
+            puts.push((3.0 * copies, format!("3 x min(in / {PART_MIB} MiB, partitions / {period} s)")));
         }
         self.add_monthly("bucket_puts", puts);
         self.add_monthly("bucket_gets", gets);
