@@ -30,9 +30,7 @@ use protocol::{ErrorCode, Uuid, bounds};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::draft::{ActiveTerm, Draft};
-use crate::decide::{
-    Context, Decision, Random, Refusal, Settings, await_partner, bootstrap_records, epochs_for_entries,
-};
+use crate::decide::{Context, Decision, Random, Refusal, Settings, await_partner, bootstrap_records};
 use crate::peer::PeerAccess;
 use crate::publisher::Publisher;
 use crate::raft::batches::{self, Stamp};
@@ -233,7 +231,7 @@ impl Writer {
         let (refuse, refused) = oneshot::channel();
         let decide: Decide = Box::new(move |context, random| match decide(context, random) {
             Ok(Decision { mut records, response }) => {
-                records.extend(epochs_for_entries(context, &records));
+                records.extend(crate::decide::epochs_for_entries(context, &records));
                 let response: Responder = Box::new(move |outcome| {
                     // The caller may have stopped waiting.
                     let _ = sender.send(outcome.map(|end_offset| (response, end_offset)));

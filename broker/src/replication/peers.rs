@@ -76,7 +76,10 @@ impl Peers {
         let (node, permits) = &*connection;
         let call = async {
             let _permit = permits.acquire().await;
-            node.session().await?.call_up_to(version, request).await
+            let session = node.session().await?;
+            // Brokers do not advertise Envelope.
+            let version = if R::KEY == ApiKey::Envelope { 0 } else { session.version(R::KEY)?.min(version) };
+            session.call_unadvertised(version, request).await
         };
         let (metadata, clock) = (&self.logs.metadata, self.logs.host.clock());
         let is_offline = |image: &Arc<Image>| image.cluster.broker(id).is_none_or(|broker| broker.fenced);
