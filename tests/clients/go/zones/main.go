@@ -56,17 +56,18 @@ func produce(ctx context.Context, batches int, counts *written) (latencies []flo
 	var clients [producers]*kgo.Client
 	for at := range clients {
 		clients[at] = connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-			kgo.ProducerBatchMaxBytes(int32(*batchKiB<<10)), kgo.ProducerLinger(2*time.Millisecond), kgo.WithHooks(counts))
+			kgo.ProducerBatchMaxBytes(int32(*batchKiB<<10)), kgo.ProducerLinger(5*time.Millisecond), kgo.WithHooks(counts))
 	}
 	var mutex sync.Mutex
 	var sent [producers][partitions]uint32
 	began := time.Now()
 	for batch := range batches {
 		due := began.Add(time.Duration(*seconds * 1e9 * (float64(batch) + float64(*zone)/zones) / float64(batches)))
+		values := make([]byte, *batchKiB*recordBytes)
 		time.Sleep(time.Until(due))
 		producer, partition := batch%producers, (batch+*zone)%partitions
 		for at := range *batchKiB {
-			value := make([]byte, recordBytes)
+			value := values[at*recordBytes:][:recordBytes]
 			value[0] = byte(*zone*producers + producer)
 			binary.BigEndian.PutUint32(value[4:], sent[producer][partition])
 			binary.BigEndian.PutUint64(value[8:], uint64(due.UnixMicro()))
