@@ -13,27 +13,44 @@ fn names_a_client(rig: &Rig) -> bool {
     rig.sum(|metrics| u64::from(format!("{metrics:?}").contains("weir_zone=r"))) > 0
 }
 
-/// The records that a producer in a follower's zone writes as fast as it can, and the PUTs.
-fn records(via: &str, partitions: i32, in_flight: usize) -> (usize, u64) {
-    let rig = Rig::new(via, partitions, CHEAP_STORE);
-    // A long round trip keeps the number of requests small.
-    rig.set_round_trip(20 * MS);
-    let load = Load { partitions, in_flight, interval: Duration::ZERO, duration: 20 * SECOND, ..LOAD };
-    let written = rig.finish(vec![rig.write(rig.partition(0).replicas[1], load)]);
-    assert_eq!(errors(&written), NO_ERRORS);
-    assert_eq!(names_a_client(&rig), via == "auto");
-    (written[0].offsets.len(), rig.sum(|it| it.puts.get()))
+/// The rate of a producer that writes as fast as it can, in percent of its rate with `network`. It is in the zone of a
+/// follower of the first partition.
+fn rate_kept(partitions: i32, in_flight: usize, round_trip: Duration) -> usize {
+    let duration = 500 * round_trip;
+    let [classic, auto] = ["network", "auto"].map(|via| {
+        let rig = Rig::new(via, partitions, CHEAP_STORE);
+        rig.set_round_trip(round_trip);
+        let load = Load { partitions, in_flight, interval: Duration::ZERO, duration, ..LOAD };
+        let written = rig.finish(vec![rig.write(rig.partition(0).replicas[1], load)]);
+        assert_eq!(errors(&written), NO_ERRORS);
+        let has_trial = via == "auto" && duration > 10 * SECOND;
+        assert_eq!(
+            (names_a_client(&rig), (1..10).contains(&rig.sum(|it| it.puts.get()))),
+            (has_trial, has_trial)
+        );
+        written[0].offsets.len()
+    });
+    println!("{partitions} partitions, {in_flight} in flight, {round_trip:?}: {auto} of {classic} records");
+    100 * auto / classic
+}
+
+/// With the long round trip, a trial of the bucket needs few requests.
+const ROUND_TRIPS: [Duration; 2] = [MS, Duration::from_millis(40)];
+
+fn lowest_rate_kept(in_flight: usize) -> usize {
+    let all = [1, 100].map(|partitions| ROUND_TRIPS.map(|time| rate_kept(partitions, in_flight, time)));
+    all.into_iter().flatten().min().unwrap()
 }
 
 #[test]
-fn sim_producers_with_few_requests_in_flight_keep_their_rate() {
-    let kept = [(1, 1), (1, 5), (100, 1), (100, 5)].map(|(partitions, in_flight)| {
-        let [(classic, _), (auto, puts)] = ["network", "auto"].map(|via| records(via, partitions, in_flight));
-        println!("{partitions} partitions, {in_flight} in flight: {auto} of {classic} records, {puts} PUTs");
-        assert!((1..10).contains(&puts), "one trial");
-        100 * auto / classic
-    });
-    assert!(kept.iter().all(|percent| *percent >= 80), "{kept:?}");
+fn sim_a_synchronous_producer_keeps_its_rate() {
+    assert!(lowest_rate_kept(1) >= 80);
+}
+
+/// Overlapping requests wait for each other's append call and fetch, so they take three round trips instead of two.
+#[test]
+fn sim_five_requests_in_flight_lose_one_round_trip_at_a_follower() {
+    assert!(lowest_rate_kept(5) >= 60);
 }
 
 #[test]

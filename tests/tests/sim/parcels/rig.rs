@@ -95,7 +95,7 @@ impl Rig {
             ..Default::default()
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let node = self.admin.any();
+        let node = self.client(11).any();
         let response = self.wait(async move { node.call(&request).await.unwrap() });
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
