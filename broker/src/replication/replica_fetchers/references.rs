@@ -8,7 +8,7 @@ use protocol::batch::{Batch, NO_TIMESTAMP, TimestampType, batches};
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::messages::fetch_response::{BatchReference, PartitionData};
 
-use super::FetcherContext;
+use crate::settings::broken::Broken;
 
 /// The parcels in the memory of this broker.
 pub trait HeldBatches: Send + Sync {
@@ -19,10 +19,15 @@ pub trait HeldBatches: Send + Sync {
 }
 
 /// Completes the records of a response. Returns false if that is impossible.
-pub(super) fn resolve(context: &FetcherContext, data: &mut PartitionData, leader_epoch: i32) -> bool {
-    let checks_crc = !context.broken.skips_rebuilt_crc;
+pub(super) fn resolve(
+    parcels: &dyn HeldBatches,
+    broken: &Broken,
+    data: &mut PartitionData,
+    leader_epoch: i32,
+) -> bool {
+    let checks_crc = !broken.skips_rebuilt_crc;
     let held = |reference: &BatchReference| {
-        let batch = context.held.take(reference.parcel, reference.index)?;
+        let batch = parcels.take(reference.parcel, reference.index)?;
         (!checks_crc || is_referenced(&batch, reference)).then(|| stamp(batch, reference, leader_epoch))
     };
     // All are taken before the first miss counts, which releases their memory.
@@ -30,7 +35,7 @@ pub(super) fn resolve(context: &FetcherContext, data: &mut PartitionData, leader
     let sent = data.records.take().unwrap_or_default().to_bytes().expect("fetched records are in memory");
     data.records = merge(referenced, sent).map(Records::from);
     if data.records.is_none() {
-        context.held.count_miss();
+        parcels.count_miss();
     }
     data.records.is_some()
 }
@@ -87,6 +92,27 @@ mod tests {
         assert_eq!(merge(held, Bytes::new()), None);
         assert_eq!(merge(vec![None, Some(third.clone())], second.to_bytes()), None);
         assert_eq!(merge(vec![Some(third)], second.to_bytes().slice(..30)), None);
+    }
+
+    struct WrongBatch;
+
+    impl HeldBatches for WrongBatch {
+        fn take(&self, _: i64, _: i32) -> Option<Batch> {
+            Some(Batch::empty(0..3))
+        }
+
+        fn count_miss(&self) {}
+    }
+
+    #[test]
+    fn only_the_checksum_keeps_a_wrong_batch_out_of_the_log() {
+        for skips_rebuilt_crc in [false, true] {
+            let reference =
+                BatchReference { crc: Batch::empty(0..2).header.crc as i32, ..Default::default() };
+            let mut data = PartitionData { references: vec![reference], ..Default::default() };
+            let broken = Broken { skips_rebuilt_crc, ..Default::default() };
+            assert_eq!(resolve(&WrongBatch, &broken, &mut data, 1), skips_rebuilt_crc);
+        }
     }
 
     #[test]

@@ -100,7 +100,12 @@ async fn exchange(
         let (mut responses, began) = (fetch::match_responses(&due.items, response), clock.now());
         responses.retain_mut(|(index, data)| {
             let is_complete = data.references.is_empty()
-                || references::resolve(context, data, due.items[*index].followed.leader_epoch);
+                || references::resolve(
+                    &*context.held,
+                    &context.broken,
+                    data,
+                    due.items[*index].followed.leader_epoch,
+                );
             pipeline.wants_bytes |= !is_complete;
             is_complete
         });
