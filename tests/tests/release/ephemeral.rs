@@ -15,7 +15,7 @@ const ADDRESSES: [&str; 4] = ["bootstrap_servers", "console_url", "schema_regist
 
 fn server(temporary: &Path) -> Command {
     let mut command = Command::new(weir_binary());
-    command.args(["server", "--ephemeral"]).env("TMPDIR", temporary);
+    command.args(["server", "--ephemeral"]).env("TMPDIR", temporary).current_dir(temporary);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command
 }
@@ -34,12 +34,11 @@ fn cli(addresses: &Value) -> Cli {
     Cli(addresses["bootstrap_servers"].as_str().unwrap().to_owned())
 }
 
-/// The number of entries in a directory, and of the processes that have it as their `TMPDIR`.
+/// The number of entries in a directory, and of the processes that have it as their working directory.
 fn entries_and_processes(temporary: &Path) -> (usize, usize) {
-    let variable = format!("TMPDIR={}\0", temporary.display());
+    let path = temporary.canonicalize().unwrap();
     let all = std::fs::read_dir("/proc").unwrap().flatten();
-    let environments = all.filter_map(|entry| std::fs::read(entry.path().join("environ")).ok());
-    let processes = environments.filter(|bytes| String::from_utf8_lossy(bytes).contains(&variable));
+    let processes = all.filter(|entry| entry.path().join("cwd").read_link().is_ok_and(|dir| dir == path));
     (std::fs::read_dir(temporary).unwrap().count(), processes.count())
 }
 
@@ -67,7 +66,7 @@ fn a_signal_removes_the_data_and_the_environment_cannot_move_it() {
     let temporary = tempfile::tempdir().unwrap();
     for name in ["-TERM", "-INT", "-KILL"] {
         let mut command = server(temporary.path());
-        command.current_dir(temporary.path()).env("WEIR_METADATA_LOG_DIR", temporary.path().join("other"));
+        command.env("WEIR_METADATA_LOG_DIR", temporary.path().join("other"));
         let mut node = command.spawn().unwrap();
         let addresses = read_addresses(&mut node);
         let lake = format!("file://{}/deliveries/lake", addresses["directory"].as_str().unwrap());
@@ -85,7 +84,7 @@ fn a_killed_test_process_or_group_leaves_no_node_and_no_directory() {
     for sign in ["", "-"] {
         let mut command = Command::new("bash");
         command.args(["-c", r#"exec 3> >(exec "$0" server --ephemeral); read -r"#]).arg(weir_binary());
-        command.env("TMPDIR", temporary.path()).process_group(0);
+        command.env("TMPDIR", temporary.path()).current_dir(temporary.path()).process_group(0);
         let mut test = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         read_addresses(&mut test);
         assert_eq!(entries_and_processes(temporary.path()), (1, 3));
@@ -109,6 +108,6 @@ fn a_failed_start_names_its_cause_and_leaves_nothing() {
     assert_fails(server(temporary.path()).args(["--set", "log.dirs=mine"]), "log.dirs cannot be set");
     assert_fails(server(temporary.path()).args(["--set", "num.partitions=many"]), "num.partitions");
     assert_fails(server(temporary.path()).args(["--config", "server.properties"]), "cannot be used with");
-    assert_fails(&mut server(&temporary.path().join("missing")), "set TMPDIR");
+    assert_fails(server(temporary.path()).env("TMPDIR", "missing"), "set TMPDIR");
     assert_fails(&mut server(tempfile::TempDir::with_prefix("a,b").unwrap().path()), "has a comma");
 }

@@ -63,7 +63,7 @@ class Weir:
         """Runs the `weir` command against this cluster, and returns its output."""
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
         environment["WEIR_BOOTSTRAP"] = self.bootstrap_servers
-        command = [self._binary, *map(os.fspath, arguments)]
+        command = [self._binary, *(os.fspath(it) for it in arguments)]
         result = subprocess.run(command, input=input, env=environment, capture_output=True, encoding="utf-8")
         if result.returncode != 0:
             raise WeirError(result.stderr.strip())
