@@ -18,7 +18,7 @@ use host::Fs;
 use host::sim::CrashKind;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::{DescribeProducersRequest, ElectLeadersRequest};
-use protocol::stored_batches::{COMPARE, VERIFY};
+use protocol::stored_batches::{COMPARE, COMPARE_BUCKET, VERIFY};
 use tests::random::Random;
 use tests::sim::connections::{Connections, Endpoints};
 use tests::sim::invariants::{equal_logs, in_sync};
@@ -206,11 +206,11 @@ impl Run {
         }
         self.sleep(2).await;
         // No start reads all records. The scrub finds a changed bit within days, and `verify` at once.
-        if harm.path.ends_with(".log") && harm.kind != Kind::Deleted
-            || harm.path.ends_with(".bundle") && harm.kind == Kind::FlippedBit
-        {
+        if harm.path.ends_with(".log") && harm.kind != Kind::Deleted {
             self.verify(VERIFY).await;
             self.verify(COMPARE).await;
+        } else if harm.path.ends_with(".bundle") && harm.kind == Kind::FlippedBit {
+            self.verify(COMPARE_BUCKET).await;
         }
         self.check().await
     }

@@ -125,7 +125,11 @@ impl LogCopies {
         coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
         catalog.load().await?;
-        let listing = listing::read(bucket, keys, covered_end(&coverages)).await?;
+        let mut listing = listing::read(bucket, keys, 0).await?;
+        // Unlisted segments are the last choice, because a running source deletes them.
+        if catalog.tail(&keys.dir, &listing.manifest).saved_end < covered_end(&coverages) {
+            listing = listing::read(bucket, keys, covered_end(&coverages)).await?;
+        }
         let candidates = vec![Candidate::of(bucket, catalog, keys, listing).await?];
         Ok(LogCopies { candidates, is_tiered: true, coverages })
     }
