@@ -23,7 +23,10 @@ fn sim_writes_continue_during_an_outage_of_ten_minutes() {
     }
     let written = rig.finish(writers);
     assert_eq!((errors(&written), epochs()), (vec![], before));
-    assert!(percentile(&written, 99) < 20 * MS && percentile(&written, 100) < 800 * MS);
+    // The first twelve records of each writer wait for the store, before or at the start of the outage.
+    let slowest =
+        |skipped| written.iter().flat_map(|it| it.latencies.iter().skip(skipped)).max().copied().unwrap();
+    assert!(slowest(12) < 20 * MS && slowest(0) < 800 * MS, "{:?} {:?}", slowest(12), slowest(0));
 
     let writers = rig.write_in_all_zones(Load { interval: 300 * MS, ..LOAD });
     rig.run_for(2 * SECOND);
