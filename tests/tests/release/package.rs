@@ -86,6 +86,10 @@ fn serves(name: &str, installed: impl Fn() -> Command, data: &Path) {
     let output = runtimes::run(produce, b"hello\n");
     let read = weir(&["consume", "t", "--from", "earliest", "-e"]);
     assert_eq!(String::from_utf8_lossy(&read.stdout), "hello\n", "{name}: {output}");
+    if runtimes::have("kcat") {
+        let arguments = ["-b", &format!("127.0.0.1:{clients}"), "-C", "-t", "t", "-e"];
+        assert_eq!(runtimes::kcat(&arguments, b""), "hello\n", "{name}");
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::log::{self, write_note};
 
+const DELIVERIES: &str = "deliveries";
 const CLOSED_EARLY: &str =
     "stopped before the node was ready: --ephemeral needs an open standard input, such as a pipe";
 
@@ -114,7 +115,7 @@ fn fill_in(settings: &mut Settings, ports: &Ports, directory: &Path) {
         ("weir.http.address", ports.http.to_string()),
         ("weir.registry.address", ports.registry.to_string()),
         ("weir.aws.address", ports.aws.to_string()),
-        ("weir.delivery.allowed.destinations", node::local_destinations(&directory.join("deliveries"))),
+        ("weir.delivery.allowed.destinations", node::local_destinations(&directory.join(DELIVERIES))),
     ];
     for (name, value) in chosen.into_iter().chain(DEFAULTS.map(|(name, value)| (name, value.to_owned()))) {
         settings.values.entry(name.to_owned()).or_insert(value);
@@ -189,7 +190,9 @@ impl Directory {
         if let Err(error) = start_remover(&path) {
             write_note(&format!("cannot start /bin/sh: {error}; SIGKILL would leave {}", path.display()));
         }
-        DirBuilder::new().mode(0o700).create(&path).map_err(|error| failure(error.to_string()))?;
+        for dir in [&path, &path.join(DELIVERIES)] {
+            DirBuilder::new().mode(0o700).create(dir).map_err(|error| failure(error.to_string()))?;
+        }
         Ok(Directory { path })
     }
 }

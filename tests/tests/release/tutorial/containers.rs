@@ -102,8 +102,7 @@ fn the_variables_of_docker_run_start_a_node_with_a_console() {
 fn the_variables_for_services_open_the_registry_and_allow_a_directory() {
     let Some(mut shell) = Shell::start() else { return };
     let steps = page::section("containers.md", "Add the registry, the AWS APIs and deliveries").unwrap();
-    let local =
-        |commands: &str| commands.replace("/tmp/lake", "$SESSION/lake").replace("docker exec weir ", "");
+    let local = |commands: &str| commands.replace("/tmp", "$SESSION").replace("docker exec weir ", "");
     let run = local(&steps[0].commands);
     let variables: Vec<&str> =
         run.split("--env ").skip(1).filter_map(|it| it.split_whitespace().next()).collect();
