@@ -24,6 +24,7 @@ const NOT_HANDLERS: &[&str] = &[
     "share_state_calls",
     "mod",
     "forwarding",
+    "relay",
 ];
 
 pub(super) struct Crate {
