@@ -15,7 +15,7 @@ help: ## list the targets
 run: build ## build, then start a node on 127.0.0.1:9092 with a schema registry, and its data in ./weir-data
 	exec target/release/weir server --dev
 
-demo: ## run three nodes with traffic, groups, a queue and a delivery until Ctrl-C; builds only if there is no binary
+demo: ## run four nodes with traffic, groups, functions, a stream and a delivery until Ctrl-C; builds only if there is no binary
 	@test -x target/release/weir || $(MAKE) build
 	@examples/demo.sh
 
@@ -31,7 +31,7 @@ deps: ## install missing system packages
 install: build ## install the stripped binary under PREFIX=/usr/local
 	install -D --strip target/release/weir $(DESTDIR)$(PREFIX)/bin/weir
 
-package: build ## build a tarball, a Debian package and a container image in target/package
+package: build ## build a tarball, a Debian package, a wheel and two container images in target/package
 	tools/package/package.sh
 
 package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice
@@ -69,7 +69,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults balancer frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
@@ -93,6 +93,10 @@ faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, wi
 balancer: build ## run the long tests of healing, balancing and a rolling restart on six nodes
 	BALANCER=long cargo test --release --locked --workspace --test cluster balancer -- --test-threads 1
 
+steering: build test-deps ## run five client libraries and librdkafka 2.4 in one zone through 50 restarts
+	tests/runtimes.sh python -m pip install -q --upgrade --target target/old-librdkafka confluent-kafka==2.4.0
+	RESTARTS=50 OLD_LIBRDKAFKA="$(CURDIR)/target/old-librdkafka" cargo test --release --locked --workspace --test cluster steering -- --nocapture
+
 frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, MirrorMaker, Flink and Spark
 	@tests/frameworks/engines.sh install
 	FRAMEWORKS=long cargo test --release --locked --workspace --test frameworks -- --include-ignored
@@ -101,6 +105,7 @@ deliveries: build test-deps ## test deliveries with all real destinations and re
 	cargo test --release --locked --workspace --no-fail-fast --test sinks --test iceberg -- --include-ignored
 	cargo test --release --locked --workspace --lib pyarrow -- --ignored
 	cargo test --release --locked --workspace --test deliveries -- --include-ignored debezium:: import::
+	cargo test --release --locked --workspace --test release first_steps -- --ignored
 
 functions: build test-deps ## test functions, with 50 kills of runners, handlers and brokers
 	FUNCTION_KILLS=50 cargo test --release --locked --workspace --test deliveries functions::
@@ -142,7 +147,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 ##@ Measure
-.PHONY: bench bench-kafka scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console
+.PHONY: bench bench-kafka scale bench-transactions bench-groups bench-streams bench-tiered bench-zones bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
@@ -166,6 +171,9 @@ bench-streams: build test-deps ## measure how long stateful tasks of Kafka Strea
 
 bench-tiered: build test-deps ## measure tiered storage with MinIO: recent records, old records, a new replica of 10 GB
 	tests/bench/tiered.sh
+
+bench-zones: build test-deps ## measure and check the bytes between three zones, with and without the bucket, beside Kafka
+	tests/bench/zones.sh
 
 bench-commands: build test-deps ## measure `weir produce` and `weir consume` beside kcat
 	tests/bench/commands.sh

@@ -231,7 +231,8 @@ impl Writer {
         let (sender, receiver) = oneshot::channel();
         let (refuse, refused) = oneshot::channel();
         let decide: Decide = Box::new(move |context, random| match decide(context, random) {
-            Ok(Decision { records, response }) => {
+            Ok(Decision { mut records, response }) => {
+                records.extend(crate::decide::epochs_for_entries(context, &records));
                 let response: Responder = Box::new(move |outcome| {
                     // The caller may have stopped waiting.
                     let _ = sender.send(outcome.map(|end_offset| (response, end_offset)));

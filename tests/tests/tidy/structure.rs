@@ -27,6 +27,7 @@ const NOT_HANDLERS: &[&str] = &[
     "standby",
     "mod",
     "forwarding",
+    "relay",
 ];
 
 pub(super) struct Crate {

@@ -3,6 +3,7 @@
 mod advice;
 mod findings;
 mod tiles;
+mod zones;
 
 use protocol::history::{Measure, ProblemKind};
 use protocol::messages::describe_cluster_response::Problem as Report;
@@ -28,6 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/", show),
         Route::get("/problems", problems),
+        Route::get(zones::PATH, zones::show),
         Route::get(tiles::PATH, tiles::of_services),
     ]
 }
@@ -58,6 +60,7 @@ async fn show(visit: Visit) -> Outcome {
         empty_groups: findings::empty_groups(&visit, &history).await,
     };
     let found = findings::collect(&visit, &evidence);
+    let has_racks = brokers.iter().flatten().any(|(_, broker)| broker.rack.is_some());
     let brokers =
         brokers.map(|all| format!("{} of {}", all.values().filter(|b| !b.is_fenced).count(), all.len()));
     let total = |measure| history.latest(measure).values().fold(0.0, |sum, value| sum + value);
@@ -69,7 +72,7 @@ async fn show(visit: Visit) -> Outcome {
             @if sees_cluster {
                 (widgets::stat("Partitions", Unit::Records.format(total(Measure::Leaders)), "with a leader"))
                 (widgets::stat("Groups", Unit::Records.format(total(Measure::Groups)), "of all types"))
-                (widgets::stat("Messages", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
+                (widgets::stat("Records", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
             }
             (tiles::of_deliveries(&visit, &evidence.deliveries))
             div.tiles id="summary" data-source=(visit.url(tiles::PATH)) data-keep {}
@@ -81,7 +84,8 @@ async fn show(visit: Visit) -> Outcome {
             (widgets::empty("The charts and the state of the nodes need the DESCRIBE permission on the cluster."))
         }
     };
-    visit.page("Overview").refreshing().body(body)
+    let zones = html! { @if has_racks { a.button href=(visit.url(zones::PATH)) { (zones::TITLE) } } };
+    visit.page("Overview").actions(zones).refreshing().body(body)
 }
 
 /// Everything that has one kind of problem.
@@ -107,7 +111,7 @@ fn charts(visit: &Visit, history: &History) -> Markup {
     let traffic = [line("Produced", Measure::BytesIn), line("Consumed", Measure::BytesOut)];
     let latency = [line("Median", Measure::ProduceMedianMs), line("99th percentile", Measure::ProduceP99Ms)];
     let latency = latency.map(Line::without_zeros);
-    let mut lag = line("Unread messages of all groups", Measure::Lag);
+    let mut lag = line("Unread records of all groups", Measure::Lag);
     if history.problems().contains_key(&ProblemKind::NoLeader) {
         lag.gaps.push("The lag in partitions without a leader is missing.".to_owned());
     }
