@@ -51,7 +51,8 @@ pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use kubernetes::{AutoscaleArgs, PreStopArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorFailoverArgs,
-    MirrorReplayArgs, MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorVerifyArgs,
+    MirrorReplayArgs, MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorSwitchoverArgs,
+    MirrorVerifyArgs,
 };
 pub use partition::{
     DiscardDamagedArgs, ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand,

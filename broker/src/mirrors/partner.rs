@@ -107,6 +107,7 @@ impl Partner {
             *self.failure.lock() = response.as_ref().err().cloned();
             if let Ok(other) = response {
                 *self.contact.lock() = Some(Contact { at: clock.now(), pair: other.clone() });
+                Box::pin(self.depose(&own, &other)).await;
                 self.learn(&own, other).await;
             }
             let is_recent = clock.now() - changed_at < EXCHANGE_TIMEOUT;
@@ -136,6 +137,15 @@ impl Partner {
             cluster.forget_metadata();
         }
         state
+    }
+
+    /// Passes a newer promotion to a former primary, whose own link may be broken.
+    async fn depose(&self, own: &Pair, other: &Pair) {
+        if own.phase.is_primary() && other.phase.is_primary() && own.promotion > other.promotion {
+            let call = Call::Change(Box::new(Change::of(other, Step::Learn(own.clone()))));
+            // The next exchange repeats it after a failure.
+            drop(self.request_state(own, &call).await);
+        }
     }
 
     async fn learn(&self, own: &Pair, other: Pair) {

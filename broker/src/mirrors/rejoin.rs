@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use host::{DiskGone, Mutex};
 use metadata::Mirror;
+use metadata::pair::calls::Failure;
 use metadata::pair::{Pair, Phase, SAVED_TOPIC_PREFIX, saved_topic};
 use protocol::ids::{Offset, PartitionId};
 use protocol::{ErrorCode, Str, bounds};
@@ -39,6 +40,8 @@ pub(super) enum RejoinError {
     Denied(ClusterError),
     #[error(transparent)]
     Primary(ClusterError),
+    #[error(transparent)]
+    Refused(#[from] Failure),
     #[error(transparent)]
     Security(#[from] SecurityError),
     #[error(transparent)]

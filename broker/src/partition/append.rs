@@ -22,7 +22,7 @@ use crate::settings::topic_settings::TopicSettings;
 pub enum AppendError {
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    #[error("this topic is a copy, which mirror {mirror} writes: produce to its source until the cut-over")]
+    #[error("{}", refusal_of_copy(.mirror))]
     Mirrored { mirror: Str },
     #[error("the ISR has {in_sync} members, but min.insync.replicas requires {wanted}")]
     NotEnoughReplicas { in_sync: usize, wanted: usize },
@@ -40,6 +40,15 @@ pub enum AppendError {
     Flush(std::io::Error),
     #[error(transparent)]
     Disk(#[from] DiskGone),
+}
+
+fn refusal_of_copy(mirror: &str) -> String {
+    match mirror.starts_with(metadata::pair::objects::DELETED_AT) {
+        true => "the former primary has deleted this topic, and this cluster keeps it read-only: delete the topic, or \
+                 delete its config weir.mirror to keep it"
+            .to_owned(),
+        false => format!("this topic is a copy, which mirror {mirror} writes: produce to its source until the cut-over"),
+    }
 }
 
 impl AppendError {

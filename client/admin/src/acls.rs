@@ -188,6 +188,9 @@ pub fn explain(reason: &Reason<'_>) -> String {
         Reason::NoAuthorizer => "authorizer.class.name is not set, so all operations are allowed".to_owned(),
         Reason::SuperUser => "the principal is in super.users".to_owned(),
         Reason::NotAmongEntries => "the resource has ACLs, but none allows the operation".to_owned(),
+        Reason::SavedRecords => {
+            "saved records need an ACL for their topic or for the prefix _weir_saved_".to_owned()
+        }
         Reason::NoEntry { is_allowed } => {
             format!("the resource has no ACL, and allow.everyone.if.no.acl.found={is_allowed}")
         }

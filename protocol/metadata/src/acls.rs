@@ -123,6 +123,8 @@ pub enum Reason<'a> {
     Entry(&'a Acl),
     /// There are entries for the resource, and none allows it.
     NotAmongEntries,
+    /// The topic has the saved records of a pair, and no entry that names it allows it.
+    SavedRecords,
     /// There is no entry for the resource: `allow.everyone.if.no.acl.found` decides.
     NoEntry {
         is_allowed: bool,
@@ -134,7 +136,7 @@ impl Reason<'_> {
         match self {
             Reason::NoAuthorizer | Reason::SuperUser => true,
             Reason::Entry(acl) => acl.permission_type == Permission::Allow.code(),
-            Reason::NotAmongEntries => false,
+            Reason::NotAmongEntries | Reason::SavedRecords => false,
             Reason::NoEntry { is_allowed } => *is_allowed,
         }
     }
@@ -163,6 +165,10 @@ pub fn reason<'a>(
     if super_users.iter().any(|user| who.principal.is(user)) {
         return Reason::SuperUser;
     }
+    // Saved records come from all topics, so a wildcard or a missing ACL opens them only to administrators.
+    let needs_own_entry = resource.resource_type == ResourceType::Topic
+        && crate::pair::is_saved_topic(resource.name)
+        && !authorize(acls, by, who, Operation::Alter, Resource::CLUSTER);
     let (mut found, mut allowed) = (false, None);
     for entry in acls.concerning(resource) {
         found = true;
@@ -173,12 +179,16 @@ pub fn reason<'a>(
         if acl.permission_type == Permission::Deny.code() && acl.names(operation) {
             return Reason::Entry(acl);
         }
-        if acl.permission_type == Permission::Allow.code() && acl.implies(operation) {
+        if acl.permission_type == Permission::Allow.code()
+            && acl.implies(operation)
+            && (!needs_own_entry || acl.resource_name.starts_with(crate::pair::SAVED_TOPIC_PREFIX))
+        {
             allowed = Some(acl);
         }
     }
     match (allowed, found) {
         (Some(acl), _) => Reason::Entry(acl),
+        (None, _) if needs_own_entry => Reason::SavedRecords,
         (None, true) => Reason::NotAmongEntries,
         (None, false) => Reason::NoEntry { is_allowed: *allow_if_no_entry },
     }

@@ -26,6 +26,7 @@ pub enum Owner {
     Registry,
     Firehose(String),
     Delivery(String),
+    Pair,
 }
 
 impl Owner {
@@ -35,6 +36,8 @@ impl Owner {
             Owner::Firehose(name.to_owned())
         } else if let Some(name) = transformer_of(image, topic) {
             Owner::Delivery(name.to_owned())
+        } else if crate::pair::is_saved_topic(topic) {
+            Owner::Pair
         } else {
             Owner::of_topic_name(topic).filter(|it| *it != Owner::Registry || has_registry(image))?
         };
@@ -61,6 +64,7 @@ impl Owner {
             Owner::Registry => "all schemas",
             Owner::Firehose(_) => "the records that are not delivered yet",
             Owner::Delivery(_) => "the results of the transform",
+            Owner::Pair => "saved records, which `weir mirror replay` lists",
         }
     }
 
@@ -85,6 +89,7 @@ impl fmt::Display for Owner {
             Owner::Registry => f.write_str("the schema registry"),
             Owner::Firehose(name) => write!(f, "the Firehose stream {name}"),
             Owner::Delivery(name) => write!(f, "the delivery {name}"),
+            Owner::Pair => f.write_str("a pair of clusters"),
         }
     }
 }

@@ -45,6 +45,7 @@ pub(crate) fn owner_badge(owner: Option<&Owner>) -> Markup {
     let label = owner.map(|owner| match owner {
         Owner::Coordinators => "internal",
         Owner::Registry => "schema registry",
+        Owner::Pair => "saved records",
         Owner::Firehose(_) => "Firehose",
         Owner::Delivery(_) => "delivery",
     });

@@ -213,3 +213,106 @@ fn a_primary_waits_for_a_dead_standby_only_after_all_its_controllers_were_down()
     east.run("config set mirror dr partner.wait.ms=1000");
     east.cli.produce("t", 12..14);
 }
+
+#[test]
+fn a_former_primary_with_a_broken_link_is_deposed_and_unhealthy() {
+    let [mut east, west] = paired(1);
+    east.run(&format!("config set mirror dr bootstrap.servers={}", east.cli.0));
+    east.nodes[0].kill();
+    west.run("mirror failover dr --execute");
+    Node::launch_all(&mut east.nodes);
+    WAIT.until("it is deposed", || east.cli.run("cluster health").out.contains("in state deposed"));
+    east.assert_rejects_writes();
+    assert_eq!(east.cli.run("cluster health").code, 1);
+    WAIT.until("the primary warns", || {
+        west.cli.run("cluster health").out.contains("partner is in state deposed")
+    });
+    assert!(west.cli.run("mirror list").out().contains("deposed"));
+}
+
+#[test]
+fn a_topic_that_a_restored_primary_lacks_is_kept_until_its_records_are_saved() {
+    let [mut east, west] = paired(1);
+    west.run("config set mirror dr deleted.topics.grace.ms=0");
+    east.back_up();
+    east.cli.create("new", 1);
+    east.cli.produce("new", 0..4);
+    WAIT.until("the topic exists", || west.cli.run("topic offsets new").code == 0);
+    west.cli.await_rows("topic offsets new", &["offsets"], &json!([[2], [2]]));
+    east.restore();
+    // The standby ignores a metadata log that is shorter than the lost one.
+    east.run("topic create wide -p 40");
+    WAIT.until("the drill fails", || west.cli.run("mirror drill dr").out.contains("has not deleted it"));
+    west.run("mirror rejoin dr --execute");
+    assert_eq!(east.cli.rows("mirror replay dr", &["topic", "records"]), json!([["new", 2], ["new", 2]]));
+    WAIT.until("the drill passes", || west.cli.run("mirror drill dr").code == 0);
+}
+
+#[test]
+fn a_switchover_to_another_default_retention_needs_force() {
+    let [east, mut west] = paired(1);
+    west.nodes[0].stop();
+    west.nodes[0].add_settings(["log.retention.hours=1".to_owned()]);
+    Node::launch_all(&mut west.nodes);
+    west.cli.assert_fails("mirror switchover dr --execute", "log.retention.hours");
+    east.assert_state("primary");
+    west.run("mirror switchover dr --execute --force");
+}
+
+#[test]
+fn a_wildcard_does_not_grant_access_to_saved_records() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let node = Node::start(&[authorizer, "super.users=User:ANONYMOUS"]);
+    let cli = Cli(node.bootstrap());
+    let reads = |topic: &str| {
+        let check = format!("acl check --principal User:bob --operation read --topic {topic}");
+        cli.rows(&check, &["allowed"]) == json!([[true]])
+    };
+    cli.run("acl add --allow-principal User:bob --operation Read --topic *").out();
+    WAIT.until("the wildcard applies", || reads("t"));
+    assert!(!reads("_weir_saved_2"));
+    cli.run("acl add --allow-principal User:bob --operation Read --topic _weir_saved_2").out();
+    WAIT.until("the entry applies", || reads("_weir_saved_2"));
+}
+
+#[test]
+fn the_copies_of_an_ended_pair_do_not_follow_another_cluster() {
+    let [east, west] = paired(1);
+    let other = Site::start("other", 1);
+    west.run("mirror delete dr");
+    west.cli
+        .assert_fails(&format!("mirror create dr --standby --from {}", other.file()), "the primary lacks");
+    west.run(&format!("mirror create dr --standby --from {}", east.file()));
+    west.cli.assert_fails("topic delete-records t --before 1 --execute --timeout 3", "standby");
+    west.cli.assert_fails("group reset-offsets g -t t --to latest --execute --timeout 3", "standby");
+}
+
+#[test]
+fn a_replay_skips_the_records_of_a_topic_that_the_new_primary_has_deleted() {
+    let [_east, west] = paired(1);
+    west.run("mirror failover dr --force --execute");
+    west.run("topic delete t");
+    west.run("mirror rejoin dr --execute");
+    let rows = west.cli.rows("mirror replay dr --execute", &["status", "records", "replayed"]);
+    assert_eq!(rows, json!([["unverified", 5, 0], ["unverified", 5, 0]]));
+    west.cli.assert_fails("topic delete _weir_saved_2", "--force");
+    west.run("topic delete _weir_saved_2 --force");
+}
+
+#[test]
+fn a_failover_counts_a_missing_topic_as_lost_and_explains_the_kept_one() {
+    let [mut east, west] = paired(1);
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.create("u", 1);
+    WAIT.until("only the other topic is copied", || {
+        west.cli.rows("mirror list", &["topics", "refused_topics"]) == json!([[1, 1]])
+            && tests::command::weir_json(&west.cli.0, "mirror describe dr")["records_left"] == 0
+    });
+    east.nodes[0].kill();
+    let output = west.cli.run("mirror failover dr --execute");
+    assert!(output.code == 0 && !output.err.contains("accepted in the last"), "{output:?}");
+    west.cli.assert_fails("produce t -v 1", "delete its config weir.mirror");
+    west.run("config delete topic t weir.mirror");
+    WAIT.until("the topic is writable", || west.cli.run("produce t -v 1").code == 0);
+}

@@ -231,6 +231,11 @@ fn secrets_need_a_permission_and_tls() {
     });
     assert!(west.client(&ann, &["mirror", "drill", "dr"], "").code != 0);
 
+    // Without --back, the link must not use the listener on which the administrator shows a certificate.
+    run(&west, "mirror delete dr").out();
+    run(&west, &format!("mirror create dr --standby --from {from}")).out();
+    WAIT.until("the default link back works", || run(&west, "mirror drill dr").code == 0);
+
     let [east, west] = mirrored("--standby", &[]);
     tests::command::weir_with_input(&east.cli.0, "user set bob --password-file -", "a-long-secret").out();
     west.await_text("mirror describe dr", "user bob is not copied: secrets need an encrypted link", true);

@@ -72,7 +72,7 @@ pub enum MirrorCommand {
         max_loss: Duration,
     },
     /// Make this standby the primary of its pair while both clusters run. No record is lost or repeated
-    Switchover(MirrorRoleArgs),
+    Switchover(MirrorSwitchoverArgs),
     /// Make this standby the primary of its pair because the primary is lost
     Failover(MirrorFailoverArgs),
     /// Make a former primary the standby of its pair, after saving the records that only it has
@@ -117,6 +117,15 @@ pub struct MirrorRoleArgs {
     pub execute: bool,
     #[command(flatten)]
     pub preview: DryRunByDefault,
+}
+
+#[derive(Debug, Args)]
+pub struct MirrorSwitchoverArgs {
+    #[command(flatten)]
+    pub role: MirrorRoleArgs,
+    /// Exchange the roles even if the clusters differ in settings such as the authorizer or the default retention
+    #[arg(long)]
+    pub force: bool,
 }
 
 #[derive(Debug, Args)]

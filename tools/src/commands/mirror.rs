@@ -211,7 +211,10 @@ async fn list(client: &Client) -> Result<Output, String> {
     output.remarks.notes.extend(known.offline().filter(|_| !names.is_empty()));
     let status = pair::status(client).await.unwrap_or_default();
     for name in names {
-        let summary = known.summary(&name, &settings_of(client, &name).await?).in_pair(&name, &status);
+        let mut summary = known.summary(&name, &settings_of(client, &name).await?).in_pair(&name, &status);
+        if summary.state == "primary" && summary.obstacle.is_none() {
+            summary.obstacle = standby::missing_rejoin(client).await.map(Into::into);
+        }
         output.row(vec![
             name.into(),
             summary.source.into(),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::pair::is_saved_topic;
+use metadata::pair::objects::calls::{ObjectCall, reply_in};
 use protocol::ErrorCode;
 use protocol::ids::Offset;
 use wire::client::saved::Tail;
@@ -34,6 +35,11 @@ pub(super) async fn compare(
     if offsets.log_end == Offset::ZERO {
         return Ok(None);
     } else if !has_partition(primary, &tail).await? {
+        let request = ObjectCall::HasDeleted(tail.topic_id.to_string()).request();
+        let (_, is_deleted) = reply_in::<bool>(&Box::pin(primary.call_any(&request, true)).await?)?;
+        if is_deleted {
+            tail.verified_from = tail.offsets.end;
+        }
         return Ok(Some((tail, Offset::ZERO)));
     }
     epochs.retain(|(_, start)| *start < tail.offsets.end);

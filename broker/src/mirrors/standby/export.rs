@@ -12,7 +12,7 @@ use metadata::pair::objects::calls::{
 };
 use metadata::pair::objects::{self, Key, Kind};
 use metadata::pair::{Pair, Phase};
-use metadata::{Image, authorize, schema_validation};
+use metadata::{ConfigResource, Image, authorize, schema_validation};
 use protocol::config::SecurityProtocol;
 use wire::{Context, Operation, Resource};
 
@@ -49,6 +49,10 @@ impl Mirrors {
                 encode_reply(Ok((state, drill::profile(self, context, cx, with_link_back).await?)))
             }
             ObjectCall::Drill => encode_reply(Ok((state, drill::run(self, context, pair).await?))),
+            ObjectCall::HasDeleted(id) => encode_reply(Ok((
+                state,
+                image.configs.value(&ConfigResource::deleted_topics(), &id).is_some(),
+            ))),
             ObjectCall::Streams => {
                 let streams = objects::of(&image).into_iter().filter(|(key, _)| key.kind == Kind::Stream);
                 let streams: BTreeMap<_, _> = streams.map(|(key, fields)| (key.name, fields)).collect();

@@ -52,6 +52,13 @@ pub async fn run(client: &Client, name: &str, loss_max: Duration) -> Result<Dril
     Ok(Drill { possible_loss_ms, findings })
 }
 
+/// The failures of the check `settings`. Empty unless `client` is that of a standby that reaches its primary.
+pub async fn different_settings(client: &Client) -> Result<Vec<String>, AdminError> {
+    let reply = reply_in::<Vec<Finding>>(&client.call(&ObjectCall::Drill.request()).await?);
+    let findings = reply.map(|(_, findings)| findings).unwrap_or_default().into_iter();
+    Ok(findings.filter(|it| it.check == Check::Settings && it.is_problem).map(|it| it.detail).collect())
+}
+
 fn obstacles(known: &Known, name: &str) -> Vec<String> {
     let mut found = known.statuses.get(name).map(|statuses| left_out(statuses)).unwrap_or_default();
     let blocked = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name && !copy.obstacle.is_empty());

@@ -66,7 +66,14 @@ pub(super) async fn of_partitions(
             ));
         }
     }
+    let lacks_topics = known.statuses.get(name).into_iter().flatten().any(|it| !it.refused.is_empty());
     let more = match age_ms {
+        Some(ms) if lacks_topics => {
+            format!(
+                "the topics that are not copied, and other records of the last {} s may be lost",
+                ms / 1000 + 1
+            )
+        }
         Some(ms) => format!("records that the source accepted in the last {} s may be lost", ms / 1000 + 1),
         None => "more may be lost, because it is unknown when the copies were last complete".to_owned(),
     };

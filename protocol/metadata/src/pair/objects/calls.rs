@@ -25,6 +25,8 @@ pub enum ObjectCall {
     Profile { with_link_back: bool },
     /// Returns a list of `Finding`s.
     Drill,
+    /// Returns whether this cluster has deleted the topic with this id.
+    HasDeleted(String),
     /// Returns the fields of all streams, by name.
     Streams,
     /// Stores the shards with which streams continue after a fail-over.
