@@ -40,7 +40,8 @@ pub async fn run(client: Client, command: AclCommand) -> Result<Output, String> 
         AclCommand::Add(args) => add(&client, &args.trimmed()).await,
         AclCommand::Remove(args) => remove(&client, args).await,
         AclCommand::Import { files, principal, iam_principal, cluster, execute, .. } => {
-            import::run(&client, &files, &principal, iam_principal.as_deref(), cluster.as_deref(), execute).await
+            import::run(&client, &files, &principal, iam_principal.as_deref(), cluster.as_deref(), execute)
+                .await
         }
         AclCommand::Check { principal, operation, resources, host } => {
             let requested =

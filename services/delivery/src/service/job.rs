@@ -96,7 +96,8 @@ impl RunningJob {
         let status = self.status.borrow();
         let state = status.state();
         let short = |text: String| text[..text.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
-        let Status { records, dead_letters, lost_offsets, changed_batches, calls, failed_calls, .. } = *status;
+        let Status { records, dead_letters, lost_offsets, changed_batches, calls, failed_calls, .. } =
+            *status;
         // A restore creates a delivery before its topic and offsets, and a reset would discard those.
         let is_restoring = state == State::Stopped && !self.assignment.stored.value(RESTORED).is_empty();
         let advice =

@@ -81,7 +81,11 @@ const OFFSET_COLUMNS: [&str; 9] = [
 ];
 
 /// Shows the offset, the lag and the consumer of each partition.
-pub(super) async fn offsets(client: &Client, names: &[String], groups: &[Described]) -> Result<Output, String> {
+pub(super) async fn offsets(
+    client: &Client,
+    names: &[String],
+    groups: &[Described],
+) -> Result<Output, String> {
     client.metadata(Some(&[])).await?; // Loads the coordinators' addresses.
     let (mut output, mut reported) = (Output::new(&OFFSET_COLUMNS), ReportedLags::default());
     for group in groups {
