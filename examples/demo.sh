@@ -61,7 +61,7 @@ echo '{"type": "record", "name": "Order", "fields": [
   weir topic create emails
   weir topic create large-orders
   kinesis CreateStream '{"StreamName": "clicks", "ShardCount": 2}'
-  weir schema register orders-value "$work/order.avsc"
+  weir schema create orders-value "$work/order.avsc"
   in_background orders repeat 1 produce orders --encode --key-separator ' '
   in_background emails repeat 1 produce emails
   in_background billing repeat 1 weir consume orders --group billing --from earliest

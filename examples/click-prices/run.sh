@@ -62,7 +62,7 @@ weir delivery create lake --topic shop.public.demand --from earliest --interval 
   --to "iceberg+file://$work/lake/demand" --set mode=debezium
 
 echo "3. Spark counts the clicks."
-weir schema register clicks-value click.avsc
+weir schema create clicks-value click.avsc
 for _ in {1..3000}; do echo "{\"visitor\": $RANDOM, \"product\": $((RANDOM % (1 + RANDOM % 20)))}"; done > "$work/clicks.json"
 weir produce clicks --encode < "$work/clicks.json"
 SPARK_JARS=$spark_jars spark CountClicks.java "$WEIR_BOOTSTRAP" "http://$(address 1 5)" \

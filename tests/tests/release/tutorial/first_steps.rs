@@ -10,6 +10,9 @@ use super::shell::Shell;
 /// The guides that need PostgreSQL, OpenSearch or ClickHouse.
 const WITH_SERVERS: [&str; 3] = ["delivery-clickhouse.md", "delivery-databases.md", "delivery-opensearch.md"];
 
+/// The guides that need a browser or three zones, or that continue another guide, by the start of their names.
+const WITHOUT_FIRST_STEPS: [&str; 3] = ["console", "bucket-replication", "standby"];
+
 fn run_guides(shell: &mut Shell, omitted: &[&str]) {
     shell.run(
         r#"mkdir guides; cd guides
@@ -24,7 +27,10 @@ fn run_guides(shell: &mut Shell, omitted: &[&str]) {
     names.sort();
     let mut count = 0;
     for name in names {
-        let Some(steps) = page::section(&format!("../guides/{name}"), "First steps") else { continue };
+        let Some(steps) = page::section(&format!("../guides/{name}"), "First steps") else {
+            assert!(WITHOUT_FIRST_STEPS.iter().any(|it| name.starts_with(it)), "{name} has no first steps");
+            continue;
+        };
         println!("{name}");
         assert!(steps.iter().any(|step| step.output.is_some()), "{name} shows no output");
         steps.iter().for_each(|step| shell.check(step));
