@@ -9,9 +9,9 @@ software() { # postgres|opensearch|iceberg-catalog|duckdb
   "$repository/services/delivery/tests/software.sh" "$1"
 }
 
-# Repeats a command until it succeeds. After two minutes, it prints the end of a log and ends the script.
+# Repeats a command until it succeeds. After five minutes, it prints the end of a log and ends the script.
 wait_until() { # LOG COMMAND...
-  local deadline=$((SECONDS + 120))
+  local deadline=$((SECONDS + 300))
   until "${@:2}" > "$work/wait.log" 2>&1; do
     if ((SECONDS > deadline)); then
       echo "timed out: ${*:2}" >&2
