@@ -30,6 +30,7 @@ mod producer;
 mod rejoin;
 mod standby;
 mod status;
+mod tombstones;
 mod topics;
 mod validation;
 

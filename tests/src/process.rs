@@ -2,6 +2,7 @@
 
 mod client;
 mod console;
+mod logged;
 pub mod requests;
 
 use std::io::{Read, Write};
@@ -12,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 pub use client::ClientProcess;
+pub use logged::LoggedProcess;
 
 use crate::archive;
 use crate::command::weir_command;

@@ -52,16 +52,23 @@ pub(super) struct Copying {
     pub(super) is_stale: Notify,
 }
 
-/// The state for `run`; None if the mirror is paused, is that of a primary, or its configuration is unusable.
+/// The state for `run`; None for a paused ordinary mirror, the mirror of a primary, or an unusable configuration.
 pub(super) fn prepare(
     context: &Arc<MirrorContext>,
     mirror: Mirror,
     status: &Arc<MirrorStatus>,
 ) -> Option<Arc<Copying>> {
     let (name, now) = (mirror.name.clone(), context.host.clock().now());
-    let is_idle = context.metadata.applied().configs.pair_of(&name).is_some_and(|pair| !pair.phase.copies());
+    let is_idle = context
+        .metadata
+        .applied()
+        .configs
+        .pair_of(&name)
+        .map_or(mirror.is_paused, |pair| !pair.phase.copies());
     if mirror.is_paused || is_idle {
         status.record_refresh(now, Ok(None));
+    }
+    if is_idle {
         return None;
     }
     match Copying::new(Arc::clone(context), mirror, Arc::clone(status)) {
@@ -87,6 +94,10 @@ pub(super) async fn run(copying: Arc<Copying>) {
         Some(_) => host.spawn("standby", standby::run(Arc::clone(&copying)).in_current_span()),
         None => host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()),
     });
+    if copying.mirror.is_paused {
+        // Only the other task works in a paused standby.
+        return std::future::pending().await;
+    }
     let (mut fetchers, mut syncs) = (Fetchers::default(), (TopicSync::default(), AccessSync::default()));
     let (clock, mut refresh_at) = (host.clock(), now);
     loop {

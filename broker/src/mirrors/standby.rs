@@ -111,6 +111,9 @@ async fn keep_objects(copying: &Copying, standby: &Standby) {
 }
 
 async fn keep_positions(copying: &Copying, standby: &Standby) {
+    if copying.mirror.is_paused {
+        return;
+    }
     loop {
         let result = Box::pin(positions::copy(copying, standby)).await;
         copying.status.record_positions(result.as_ref().err(), copying.context.host.clock().now());
@@ -122,7 +125,7 @@ impl Mirrors {
     /// Copies the objects and this broker's groups as the primary has them now. Fails if a topic or an offset is missing.
     pub async fn catch_up(&self, mirror: &str) -> Result<(), SyncError> {
         let copying = self.0.lock().get(mirror).and_then(|running| running.copying.upgrade());
-        let copying = copying.ok_or(SyncError::NotRunning)?;
+        let copying = copying.filter(|it| !it.mirror.is_paused).ok_or(SyncError::NotRunning)?;
         let standby = copying.standby.as_ref().ok_or(SyncError::NotRunning)?;
         Box::pin(objects::copy(&copying, standby)).await?;
         let topic =

@@ -55,6 +55,13 @@ impl Partition {
         self.disk().read(move |_| partition.log().leader_epochs().to_vec()).await
     }
 
+    /// Compaction changes only the records below this offset.
+    pub async fn active_segment_start(self: &Arc<Self>) -> Result<Offset, DiskGone> {
+        let partition = Arc::clone(self);
+        let start = |log: &Log| log.segment_start(log.log_end_offset());
+        self.disk().read(move |_| start(&partition.log())).await
+    }
+
     /// Whether the next batch of this producer may leave a gap in its sequence.
     pub async fn accepts_gap(self: &Arc<Self>, producer_id: i64, config: LogConfig) -> bool {
         let partition = Arc::clone(self);

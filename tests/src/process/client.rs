@@ -2,12 +2,11 @@
 //!
 //! `tests/clients/README.md` lists the commands.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Stdio};
+use std::io::Write as _;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use super::runtimes;
+use super::{LoggedProcess, runtimes};
 
 /// Longer than the clients' own time-outs, whose errors say more.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(150);
@@ -15,9 +14,8 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(150);
 /// A client process that runs one command at a time. Dropping it kills the process.
 pub struct ClientProcess {
     pub library: &'static str,
-    child: Child,
+    process: LoggedProcess,
     responses: Receiver<String>,
-    log: tempfile::NamedTempFile,
 }
 
 impl ClientProcess {
@@ -32,22 +30,17 @@ impl ClientProcess {
     }
 
     fn spawn(library: &'static str, program: &str, bootstrap: &str) -> ClientProcess {
-        let log = tempfile::NamedTempFile::new().expect("a temporary file");
         let mut command = runtimes::client(&format!("{library}-{program}"), &[bootstrap]);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.reopen().expect("the file exists"));
-        let mut child = command.spawn().expect("the client starts");
-        let output = BufReader::new(child.stdout.take().expect("the output is piped"));
+        let (process, mut output) = LoggedProcess::spawn(library, &mut command);
         let (sender, responses) = mpsc::channel();
-        std::thread::spawn(move || {
-            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-        });
-        ClientProcess { library, child, responses, log }
+        std::thread::spawn(move || output.try_for_each(|line| sender.send(line)));
+        ClientProcess { library, process, responses }
     }
 
     /// Runs commands, separated by `; `, and returns the result of the last one or the first error.
     pub fn try_run(&mut self, commands: &str) -> Result<String, String> {
         commands.split("; ").try_fold(String::new(), |_, command| {
-            let input = self.child.stdin.as_mut().expect("the input is piped");
+            let input = self.process.child.stdin.as_mut().expect("the input is piped");
             writeln!(input, "{command}").expect("the client is running");
             let response = self.responses.recv_timeout(RESPONSE_WITHIN);
             let response = response.unwrap_or_else(|error| panic!("{}: {command}: {error}", self.library));
@@ -70,18 +63,5 @@ impl ClientProcess {
         let last = values.rsplit(' ').next().expect("a split is never empty");
         let read = self.run(&format!("read {topic} {partition} {last}"));
         assert_eq!(read, values, "{} reads {topic}-{partition}", self.library);
-    }
-}
-
-impl Drop for ClientProcess {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            let log = std::fs::read_to_string(self.log.path()).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let tail = lines[lines.len().saturating_sub(20)..].join("\n");
-            writeln!(std::io::stderr(), "the log of {} ended:\n{tail}", self.library).ok();
-        }
     }
 }

@@ -283,8 +283,10 @@ fn the_copies_of_an_ended_pair_do_not_follow_another_cluster() {
     west.cli
         .assert_fails(&format!("mirror create dr --standby --from {}", other.file()), "the primary lacks");
     west.run(&format!("mirror create dr --standby --from {}", east.file()));
-    west.cli.assert_fails("topic delete-records t --before 1 --execute --timeout 3", "standby");
-    west.cli.assert_fails("group reset-offsets g -t t --to latest --execute --timeout 3", "standby");
+    for change in ["topic delete-records t --before 1", "group reset-offsets g -t t --to latest"] {
+        let output = weir(&west.cli.0, format!("{change} --execute --timeout 3").as_str());
+        assert!(output.code == 1 && output.err.contains("standby"), "{change}: {output:?}");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests what a standby gets besides records, and what a mirror reports about a possible loss.
 
+mod saved;
 mod services;
 
 use protocol::{ApiKey, ErrorCode};
@@ -111,6 +112,23 @@ fn objects_and_offsets_follow_the_primary_in_both_directions() {
 }
 
 #[test]
+fn a_paused_standby_copies_only_access_and_a_failover_reports_the_rest_as_lost() {
+    let [mut east, west] = mirrored("--standby", &[]);
+    west.run("mirror pause dr");
+    east.cli.produce("t", 10..20);
+    east.cli.create("new", 1);
+    east.cli.produce("new", 0..4);
+    east.run(&format!("acl remove {GRANT}"));
+    west.await_text("acl list", "User:ann", false);
+    assert!(!west.run("topic list").contains("new"));
+    let forced = west.cli.run("mirror failover dr --force");
+    assert!(forced.err.contains("known loss: 14 record(s) in 4 partition(s)"), "{forced:?}");
+    east.node.kill();
+    let lost = west.cli.run("mirror failover dr --execute");
+    assert!(lost.code == 0 && lost.err.contains("all records since the pause are lost"), "{lost:?}");
+}
+
+#[test]
 fn metrics_the_console_and_the_drill_show_a_growing_loss() {
     let [mut east, west] = mirrored("--standby", &[]);
     west.await_ready();
@@ -128,7 +146,7 @@ fn metrics_the_console_and_the_drill_show_a_growing_loss() {
     assert!(metric("mirror_possible_loss_seconds").is_finite());
     WAIT.until("the console shows the loss", || {
         let (_, page) = west.node.console("GET /mirrors/show?name=dr", &[], "");
-        let value = page.split_once("Possible loss").and_then(|(_, rest)| rest.split_once("of messages"));
+        let value = page.split_once("Possible loss").and_then(|(_, rest)| rest.split_once("of records"));
         let is_known = value.is_some_and(|(value, _)| value.contains(|c: char| c.is_ascii_digit()));
         ensure(is_known && !page.contains("Cut over"), &page)
     });
@@ -225,16 +243,26 @@ fn secrets_need_a_permission_and_tls() {
     assert!(!logs_in());
     run(&east, for_secrets).out();
     WAIT.until("the user is copied", logs_in);
-    WAIT.until("the drill passes", || {
+    let drill_passes = || {
         let output = run(&west, "mirror drill dr");
         ensure(output.code == 0, format!("{output:?}"))
-    });
+    };
+    WAIT.until("the drill passes", drill_passes);
     assert!(west.client(&ann, &["mirror", "drill", "dr"], "").code != 0);
+    run(&west, "mirror pause dr").out();
+    run(&east, "user delete ann").out();
+    WAIT.until("a paused standby rejects a deleted user", || !logs_in());
 
     // Without --back, the link must not use the listener on which the administrator shows a certificate.
+    // Both directions then have the same settings, so these must trust both authorities.
+    let authorities =
+        [&east, &west].map(|site| std::fs::read_to_string(site.dir.join("authority.pem")).unwrap());
+    std::fs::write(east.dir.join("both.pem"), authorities.concat()).unwrap();
+    std::fs::write(&from, std::fs::read_to_string(&from).unwrap().replace("authority.pem", "both.pem"))
+        .unwrap();
     run(&west, "mirror delete dr").out();
     run(&west, &format!("mirror create dr --standby --from {from}")).out();
-    WAIT.until("the default link back works", || run(&west, "mirror drill dr").code == 0);
+    WAIT.until("the default link back works", drill_passes);
 
     let [east, west] = mirrored("--standby", &[]);
     tests::command::weir_with_input(&east.cli.0, "user set bob --password-file -", "a-long-secret").out();

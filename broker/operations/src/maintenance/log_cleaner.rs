@@ -13,6 +13,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker::disks::free_space::{FreeSpace, Writer};
+use broker::mirrors::Mirrors;
 use broker::partition::{Cleaned, CleaningPace, Partition};
 use broker::replication::deleted_files;
 use broker::replication::local_logs::LocalLogs;
@@ -98,14 +99,14 @@ impl CleanerSettings {
 }
 
 /// Runs until the broker stops.
-pub(crate) async fn run(logs: &LocalLogs, cleaner: &LogCleaner, moves: &LogDirMoves) {
+pub(crate) async fn run(logs: &LocalLogs, cleaner: &LogCleaner, moves: &LogDirMoves, mirrors: &Mirrors) {
     if !logs.config.server.bool("log.cleaner.enable") {
         return;
     }
     let secret = (logs.host.entropy().u64(), logs.host.entropy().u64());
     loop {
         let settings = rest(logs, secret).await;
-        while clean_due(logs, cleaner, moves, &settings).await {}
+        while clean_due(logs, cleaner, moves, mirrors, &settings).await {}
     }
 }
 
@@ -129,13 +130,14 @@ async fn clean_due(
     logs: &LocalLogs,
     cleaner: &LogCleaner,
     moves: &LogDirMoves,
+    mirrors: &Mirrors,
     settings: &CleanerSettings,
 ) -> bool {
     let due = cleaner.due(logs).await;
     if settings.threads == 0 {
         return false;
     }
-    let cleanings = stream::iter(due).map(|due| clean(logs, cleaner, moves, due, settings.pace));
+    let cleanings = stream::iter(due).map(|due| clean(logs, cleaner, moves, mirrors, due, settings.pace));
     let cleaned =
         cleanings.buffer_unordered(settings.threads).filter(|is_cleaner| future::ready(*is_cleaner));
     let has_cleaned = cleaned.count().await > 0;
@@ -150,6 +152,7 @@ async fn clean(
     logs: &LocalLogs,
     cleaner: &LogCleaner,
     moves: &LogDirMoves,
+    mirrors: &Mirrors,
     due: DirtyLog,
     pace: CleaningPace,
 ) -> bool {
@@ -161,8 +164,8 @@ async fn clean(
     // Check for a move after registering the compaction. A move uses the opposite order.
     let is_free = settings.compacted && !moves.concerns(partition.id);
     let span = tracing::debug_span!(target: LOG_TARGET, "compaction", topic = %partition.topic, partition = partition.id.partition);
-    let is_cleaner =
-        is_free && clean_log(logs, cleaner, &partition, &settings, found, pace).instrument(span).await;
+    let is_cleaner = is_free
+        && clean_log(logs, cleaner, mirrors, &partition, &settings, found, pace).instrument(span).await;
     cleaner.running.lock().remove(&partition.id);
     is_cleaner
 }
@@ -170,6 +173,7 @@ async fn clean(
 async fn clean_log(
     logs: &LocalLogs,
     cleaner: &LogCleaner,
+    mirrors: &Mirrors,
     partition: &Arc<Partition>,
     settings: &Arc<TopicSettings>,
     found: Cleanable,
@@ -182,7 +186,13 @@ async fn clean_log(
     if cleaner.lacks_space(partition.id, spare_bytes, began) {
         return false;
     }
-    let cleaned = partition.clean(found, settings, pace, clock.bounds(), (&dir.room, writer)).await;
+    let keeps_tombstones = mirrors.needs_tombstones(logs, partition).await;
+    let mut time = clock.bounds();
+    if keeps_tombstones {
+        // Without a lower bound of the time, no delete horizon has passed.
+        time.earliest_ms = 0;
+    }
+    let cleaned = partition.clean(found, settings, pace, time, (&dir.room, writer)).await;
     deleted_files::remove_later(&logs.host, &logs.log_dirs, partition, settings.file_delete_delay);
     let (topic, index) = (&partition.topic, partition.id.partition);
     match cleaned {

@@ -185,7 +185,7 @@ impl BrokerServer {
         });
         self.keep_running("share state pruning", async |b| pruning::run(&b.share_state.coordinator).await);
         self.keep_running("log cleaner", async |b| {
-            log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves).await;
+            log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves, &b.mirrors).await;
         });
         self.keep_running("scrub", async |b| {
             b.ready().await;

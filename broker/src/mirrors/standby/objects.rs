@@ -28,6 +28,9 @@ const IMPORT_BYTES_MAX: usize = bounds::CONTROLLER_PROPOSAL_BYTES_MAX / 4;
 /// Replacing a topic, or creating a large one, takes several rounds.
 const ROUNDS_MAX: usize = 8;
 
+/// A paused standby still serves reads, so it must learn of revoked access.
+const COPIED_IN_A_PAUSE: [Kind; 3] = [Kind::User, Kind::AccessKey, Kind::Acl];
+
 /// The primary sends its objects only if they have changed.
 #[derive(Default)]
 pub(super) struct LastExport {
@@ -56,12 +59,15 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
     create_offsets_topic(copying, &image, &mut refused).await?;
     let mut missing: BTreeMap<Key, String> =
         refused.into_iter().map(|(name, why)| (Key::new(Kind::Topic, &name), why)).collect();
+    let is_due = |key: &Key| !copying.mirror.is_paused || COPIED_IN_A_PAUSE.contains(&key.kind);
+    missing.extend(notes::missing(&image).filter(|(key, _)| !is_due(key)));
     for _ in 0..ROUNDS_MAX {
         let image = context.metadata.applied();
         let services = services(context, &image);
         let comparison =
             Comparison { image: &image, mirror: &copying.mirror, services, primary: &last.content };
         let mut changes = comparison.changes();
+        changes.retain(|change| is_due(&change.key));
         missing.extend(deleted_topics::lost(context, &comparison, &changes).await);
         changes.retain(|change| !missing.contains_key(&change.key));
         if changes.is_empty() {

@@ -152,7 +152,8 @@ impl<'a> Cutover<'a> {
         let partitions = known.partitions(&options.name, &options.topics)?;
         let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
         if source.is_none() {
-            notes = loss::of_partitions(client, &known, &options.name, &partitions).await;
+            notes =
+                loss::of_partitions(client, &known, &options.name, &partitions, loss::Uncopied::new()).await;
         }
         let is_all = known.partitions(&options.name, &[])? == partitions;
         Ok(Cutover { client, is_all, options, deadline, source, partitions, topics, producers: None, notes })

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use metadata::pair::objects::calls::{Check, Finding, ObjectCall, reply_in};
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::{Known, ends, known, left_out, settings_of};
 use crate::client::Client;
+use crate::wait_limit::retried;
 use crate::{AdminError, ErrorKind, each_broker};
 
 /// A disk with less room, or one that fills up sooner, is a problem.
@@ -52,11 +54,24 @@ pub async fn run(client: &Client, name: &str, loss_max: Duration) -> Result<Dril
     Ok(Drill { possible_loss_ms, findings })
 }
 
-/// The failures of the check `settings`. Empty unless `client` is that of a standby that reaches its primary.
+/// The failures of the check `settings`. Fails unless `client` is that of a standby that reaches its primary.
 pub async fn different_settings(client: &Client) -> Result<Vec<String>, AdminError> {
-    let reply = reply_in::<Vec<Finding>>(&client.call(&ObjectCall::Drill.request()).await?);
-    let findings = reply.map(|(_, findings)| findings).unwrap_or_default().into_iter();
-    Ok(findings.filter(|it| it.check == Check::Settings && it.is_problem).map(|it| it.detail).collect())
+    let attempt = || compare_settings(client).boxed();
+    let result =
+        retried(client, attempt, |it| it.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable))
+            .await;
+    result.map_err(|error| error.context(|why| format!("cannot compare the settings of the clusters: {why}")))
+}
+
+async fn compare_settings(client: &Client) -> Result<Vec<String>, AdminError> {
+    let (_, findings) = reply_in::<Vec<Finding>>(&client.call(&ObjectCall::Drill.request()).await?)?;
+    let problems = |check: Check| {
+        findings.iter().filter(move |it| it.check == check && it.is_problem).map(|it| it.detail.clone())
+    };
+    if let Some(why) = problems(Check::Link).next() {
+        return Err(AdminError::new(ErrorKind::Unavailable, why));
+    }
+    Ok(problems(Check::Settings).collect())
 }
 
 fn obstacles(known: &Known, name: &str) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! What a mirror would lose if its source were lost now.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use metadata::mirrors::STALE_AFTER_MS;
 use protocol::Str;
@@ -10,6 +11,9 @@ use super::{Known, ends, known, left_out, settings_of};
 use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
+
+/// The offsets from the end of each copy to the end of its source.
+pub(super) type Uncopied = BTreeMap<NamedPartition, Range<i64>>;
 
 impl Known {
     /// The age of the newest moment at which every copy was complete. None if it is unknown, or if a topic is missing.
@@ -32,11 +36,22 @@ impl super::Copied {
 }
 
 /// Notes on everything that is known to be missing, and on the time in which more may be missing.
-pub async fn known_loss(client: &Client, name: &str) -> Result<Vec<String>, AdminError> {
+/// `current` comes from a source that still responds, and replaces what the last fetches have reported.
+pub(super) async fn known_loss(
+    client: &Client,
+    name: &str,
+    current: Uncopied,
+) -> Result<Vec<String>, AdminError> {
     let known = known(client).await?;
     let own = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name);
     let partitions: Vec<_> = own.map(|(key, _)| key.clone()).collect();
-    Ok(of_partitions(client, &known, name, &partitions).await)
+    let is_outdated =
+        current.is_empty() && known.summary(name, &settings_of(client, name).await?).state == "paused";
+    let mut notes = of_partitions(client, &known, name, &partitions, current).await;
+    notes.extend(is_outdated.then(|| {
+        format!("mirror {name} is paused: all records since the pause are lost too, and are not counted")
+    }));
+    Ok(notes)
 }
 
 /// Notes on the objects that a standby lacks.
@@ -49,22 +64,26 @@ pub(super) async fn of_partitions(
     known: &Known,
     name: &str,
     partitions: &[NamedPartition],
+    mut uncopied: Uncopied,
 ) -> Vec<String> {
     let ends = ends(client, known, name).await;
     let mut notes = Vec::new();
     let mut total: i64 = 0;
     let mut age_ms = (!known.is_partial(name) && !partitions.is_empty()).then_some(0);
-    for key @ (topic, index) in partitions {
+    for key in partitions {
         let Some(copy) = known.copies.get(key) else { continue };
         age_ms = age_ms.filter(|_| copy.behind_ms >= 0).map(|ms| copy.behind_ms.max(ms));
         if let Some(end) = ends.get(key)
             && let Some(lag @ 1..) = copy.lag(*end)
         {
-            total = total.saturating_add(lag);
-            notes.push(format!(
-                "{topic}-{index}: at least {lag} record(s) from offset {end} on are not copied"
-            ));
+            uncopied.entry(key.clone()).or_insert(*end..*end + lag);
         }
+    }
+    for ((topic, index), Range { start, end }) in uncopied.into_iter().filter(|(_, it)| !it.is_empty()) {
+        let lag = end - start;
+        total = total.saturating_add(lag);
+        notes
+            .push(format!("{topic}-{index}: at least {lag} record(s) from offset {start} on are not copied"));
     }
     let lacks_topics = known.statuses.get(name).into_iter().flatten().any(|it| !it.refused.is_empty());
     let more = match age_ms {

@@ -30,6 +30,8 @@ pub struct Options {
     pub executes: bool,
     /// Fails over despite objections.
     pub force: bool,
+    /// Refuses a switchover unless the drill finds the settings of both clusters equal.
+    pub compares_settings: bool,
     /// Fails over to a point at which every transaction is whole.
     pub whole_transactions: bool,
     /// A deliberate bug for the simulation: a switchover does not wait for the last records.

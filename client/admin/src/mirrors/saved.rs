@@ -3,12 +3,15 @@
 //! **Invariant:** a replay writes a record once. The same transaction adds a receipt to the topic of the saved record.
 
 mod record_set;
+mod topic_limits;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use ::client::consumer::data_batches;
 use ::client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
+use futures_util::FutureExt;
 use metadata::pair::is_saved_topic;
 use protocol::batch::{Batch, BatchError, Compression, Record};
 use protocol::{Str, bounds};
@@ -19,9 +22,12 @@ use wire::client::{EARLIEST, FetchOptions, NamedPartition};
 use crate::client::Client;
 use crate::{AdminError, ErrorKind};
 use record_set::RecordSet;
+use topic_limits::TopicLimits;
 
 /// The header of a receipt has the origin of the first record, and its value is the offset after the last one.
 const RECEIPT_HEADER: &str = "weir.replayed";
+/// Has the original timestamp of a replayed record, if its topic no longer accepts that.
+pub const TIMESTAMP_HEADER: &str = "weir.timestamp";
 const TRANSACTIONAL_ID: &str = "weir-replay";
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Small, because a topic may have a low `max.message.bytes`.
@@ -44,6 +50,14 @@ pub struct Count {
 }
 
 pub type Counts = BTreeMap<(NamedPartition, Status), Count>;
+
+/// The result of a replay.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Replayed {
+    pub records: u64,
+    /// How many of them got the current time and `TIMESTAMP_HEADER`.
+    pub new_timestamps: u64,
+}
 
 /// A position in the topics of saved records.
 #[derive(Clone)]
@@ -150,8 +164,8 @@ pub async fn count(client: &Client) -> Result<Counts, AdminError> {
     Ok(counts)
 }
 
-/// Appends the selected records to their partitions, unless that was done before. Returns their number.
-pub async fn replay(client: &Client, is_selected: impl Fn(&Origin) -> bool) -> Result<u64, AdminError> {
+/// Appends the selected records to their partitions, unless that was done before.
+pub async fn replay(client: &Client, is_selected: impl Fn(&Origin) -> bool) -> Result<Replayed, AdminError> {
     let transaction = TransactionOptions {
         transactional_id: Str::from_static(TRANSACTIONAL_ID),
         timeout: TRANSACTION_TIMEOUT,
@@ -165,43 +179,65 @@ pub async fn replay(client: &Client, is_selected: impl Fn(&Origin) -> bool) -> R
     // This fences an earlier replay and ends its transaction, so the reader sees all receipts.
     let mut producer = Producer::new(&client.host, &client.cluster, options).await?;
     let mut reader = Reader::new(client).await?;
-    let mut count = 0;
+    let mut limits = BTreeMap::new();
+    let mut replayed = Replayed::default();
     while let Some((topic, mut records)) = reader.next().await? {
         records.retain(|saved| !saved.is_replayed && is_selected(&saved.origin));
         if records.is_empty() {
             continue;
         }
-        if let Err(error) = write(&producer, &topic, &records, client.host.clock().wall_ms()).await {
-            // If the abort fails too, the transaction times out.
-            drop(producer.abort().await);
-            return Err(error.context(|why| format!("the replay stopped after {count} record(s): {why}")));
+        for saved in &records {
+            if let Entry::Vacant(entry) = limits.entry(saved.origin.topic.clone()) {
+                entry.insert(TopicLimits::read(client, &saved.origin.topic).boxed().await?);
+            }
+        }
+        match write(&producer, &topic, &records, &limits, client.host.clock()).await {
+            Ok(new_timestamps) => replayed.new_timestamps += new_timestamps,
+            Err(error) => {
+                // If the abort fails too, the transaction times out.
+                drop(producer.abort().await);
+                let count = replayed.records;
+                return Err(error.context(|why| format!("the replay stopped after {count} record(s): {why}")));
+            }
         }
         producer.commit().await?;
-        count += records.len() as u64;
+        replayed.records += records.len() as u64;
     }
-    Ok(count)
+    Ok(replayed)
 }
 
+/// Returns the number of records that got a new timestamp.
 async fn write(
     producer: &Producer,
     saved_in: &Str,
     records: &[SavedRecord],
-    now_ms: i64,
-) -> Result<(), AdminError> {
+    limits: &BTreeMap<Str, TopicLimits>,
+    clock: &host::Clock,
+) -> Result<u64, AdminError> {
     let mut receipts: Vec<(&Origin, i64)> = Vec::new();
+    let mut new_timestamps = 0;
     for SavedRecord { origin, record, .. } in records {
+        let limits = &limits[&origin.topic];
+        let changed = limits.with_new_timestamp(record, clock.wall_ms());
+        new_timestamps += u64::from(changed.is_some());
+        let record = changed.as_ref().unwrap_or(record);
         let new = NewRecord {
             timestamp_ms: record.timestamp,
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
         };
-        producer.send(&origin.topic, origin.partition, new).await?;
+        if let Some(batch) = limits.own_batch(record) {
+            producer.send_batch(&origin.topic, origin.partition, batch).await?;
+        } else {
+            producer.send(&origin.topic, origin.partition, new).await?;
+        }
         match receipts.last_mut() {
             Some((first, end)) if *origin == (Origin { offset: *end, ..Origin::clone(first) }) => *end += 1,
             _ => receipts.push((origin, origin.offset + 1)),
         }
     }
+    let now_ms = clock.wall_ms();
     for (first, end) in receipts {
         let value = end.to_string();
         let headers = [first.to_header(RECEIPT_HEADER)];
@@ -209,5 +245,6 @@ async fn write(
             NewRecord { timestamp_ms: now_ms, key: None, value: Some(value.as_bytes()), headers: &headers };
         producer.send(saved_in, 0, receipt).await?;
     }
-    Ok(producer.flush().await?)
+    producer.flush().await?;
+    Ok(new_timestamps)
 }

@@ -1,38 +1,29 @@
 //! A client process, and the lines that it has printed.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-const LOG_LINES_SHOWN: usize = 40;
+use tests::process::LoggedProcess;
 
 pub(super) struct Program {
     pub(super) name: &'static str,
-    child: Child,
+    process: LoggedProcess,
     lines: Arc<Mutex<Vec<(Instant, String)>>>,
-    log: tempfile::NamedTempFile,
 }
 
 impl Program {
     pub(super) fn start(name: &'static str, command: &mut Command) -> Program {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log.reopen().unwrap())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
+        let (process, output) = LoggedProcess::spawn(name, command);
         let lines = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&lines);
         std::thread::spawn(move || {
             let end = "failed because the process has ended".to_owned();
-            for line in output.lines().map_while(Result::ok).chain([end]) {
+            for line in output.chain([end]) {
                 shared.lock().unwrap().push((Instant::now(), line));
             }
         });
-        Program { name, child, lines, log }
+        Program { name, process, lines }
     }
 
     /// The time and the rest of each line that begins with `word`.
@@ -55,19 +46,6 @@ impl Program {
     }
 
     pub(super) fn end_input(&mut self) {
-        drop(self.child.stdin.take());
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            let log = std::fs::read_to_string(self.log.path()).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-            eprintln!("the log of {} ended:\n{}", self.name, tail.join("\n"));
-        }
+        drop(self.process.child.stdin.take());
     }
 }

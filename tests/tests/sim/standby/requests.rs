@@ -1,9 +1,11 @@
 //! Single requests before and after a promotion: sequence gaps, saved records, referrals and members of groups.
 
 use admin::groups::offsets;
+use admin::mirrors::drill::different_settings;
 use admin::mirrors::saved::{self, Status};
 use client::consumer::data_batches;
 use client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
+use host::sim::CrashKind;
 use metadata::pair::calls::{Call, Change, Step, reply_in};
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::ids::ProducerId;
@@ -152,7 +154,10 @@ fn a_failover_allows_one_gap_and_the_lost_records_are_replayed_once() {
         let saved_of = |topic: &str| counts[&((Str::from(topic), 0), Status::Committed)].records;
         assert_eq!([TOPIC, UNCOPIED].map(saved_of), [2, 1]);
         for expected in [2, 0] {
-            assert_eq!(saved::replay(&client, |origin| origin.topic == TOPIC).await.unwrap(), expected);
+            assert_eq!(
+                saved::replay(&client, |origin| origin.topic == TOPIC).await.unwrap().records,
+                expected
+            );
         }
     });
     sites.pass(3 * SECOND);
@@ -219,4 +224,18 @@ fn a_cut_saves_the_later_transactions_and_moves_groups_back() {
     let client = sites.admin(1);
     let committed = sites.run(async move { offsets::committed(&client, "g").await }).unwrap();
     assert_eq!(Vec::from_iter(committed.into_values()), [3]);
+}
+
+#[test]
+fn settings_do_not_count_as_equal_if_the_drill_cannot_compare_them() {
+    let sites = Sites::start_quiet();
+    let differences = |site| {
+        let client = sites.admin(site);
+        sites.run(async move { different_settings(&client).await.map_err(String::from) })
+    };
+    assert_eq!(differences(1), Ok(Vec::new()));
+    assert!(differences(0).unwrap_err().contains("a drill runs at a standby"));
+    let primary = &sites.clusters[0];
+    primary.machines().for_each(|(id, _)| primary.crash(*id, CrashKind::Power));
+    assert!(differences(1).unwrap_err().contains("cannot compare the settings"));
 }

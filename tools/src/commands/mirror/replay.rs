@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::client::Client;
 use admin::mirrors::pair;
-use admin::mirrors::saved::{self, Counts, Origin, Reader, SavedRecord, Status};
+use admin::mirrors::saved::{self, Counts, Origin, Reader, Replayed, SavedRecord, Status, TIMESTAMP_HEADER};
 use admin::{AdminError, ErrorKind};
 use protocol::Str;
 use security::SCHEMAS_TOPIC;
@@ -71,8 +71,15 @@ async fn replay(client: &Client, args: &MirrorReplayArgs) -> Result<Output, Admi
     } else if let Some(why) = notes.first() {
         return Err(AdminError::new(ErrorKind::NotFound, format!("nothing was replayed: {why}")));
     } else if !pending.is_empty() {
-        let records = saved::replay(client, |origin| args.replays(&origin.topic, origin.status)).await?;
+        let Replayed { records, new_timestamps } =
+            saved::replay(client, |origin| args.replays(&origin.topic, origin.status)).await?;
         notes.push(format!("appended {records} record(s) to their topics"));
+        if new_timestamps > 0 {
+            notes.push(format!(
+                "{new_timestamps} record(s) got the current time, because their topics limit timestamps; the header \
+                 {TIMESTAMP_HEADER} has the original one"
+            ));
+        }
         pending.values_mut().for_each(|count| count.replayed = count.records);
         counts.append(&mut pending);
     }

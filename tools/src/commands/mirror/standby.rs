@@ -29,7 +29,9 @@ pub(super) async fn create(client: &Client, args: MirrorCreateArgs) -> Result<Ou
     let mut output =
         if client.is_dry_run { Box::pin(plan::run(client, args)).await? } else { list(client).await? };
     output.remarks.notes.extend(notes);
-    output.remarks.notes.extend(different_settings(client).await.unwrap_or_default());
+    if !client.is_dry_run {
+        output.remarks.notes.extend(different_settings(client).await.unwrap_or_else(|why| vec![why.into()]));
+    }
     Ok(output)
 }
 
@@ -103,13 +105,7 @@ pub(super) async fn switchover(
     limit: WaitLimit,
     args: MirrorSwitchoverArgs,
 ) -> Result<Output, String> {
-    let options = options_of(args.role);
-    if !args.force && pair::of_mirror(client, &options.name).await?.is_some() {
-        let differences = different_settings(client).await?.join("; ");
-        if !differences.is_empty() {
-            return Err(format!("the roles were not exchanged: {differences}; correct this, or add --force"));
-        }
-    }
+    let options = Options { compares_settings: !args.force, ..options_of(args.role) };
     Ok(output_of(Box::pin(pair::switchover(client, limit, &options)).await?, &options))
 }
 

@@ -3,7 +3,7 @@
 //! Its first step raises the promotion number and the leader epochs, so that the markers of the later steps already
 //! belong to the new history.
 
-use metadata::pair::calls::{Call, Cut, Step};
+use metadata::pair::calls::{Call, Cut, Report, Step};
 use metadata::pair::{Pair, Phase};
 
 use super::progress::Progress;
@@ -31,11 +31,14 @@ pub async fn failover(
     let progress = here.progress(&own, &deadline).await?;
     let mut notes = Vec::new();
     if own.phase != Phase::Promoting {
-        notes = objections(client, &own, &progress).await;
+        let partner = Side::partner(client).status().await;
+        notes = objections(&own, &partner, &progress);
         if let Some(why) = notes.first().filter(|_| !options.force) {
             return Err(conflict(format!("this cluster was not promoted: {why}")).with_advice(FORCE));
         }
-        notes.extend(Box::pin(loss::known_loss(client, &own.mirror)).await?);
+        let source = Box::pin(running_primary(client, &own, partner.ok())).await;
+        let uncopied = source.map(|source| progress.uncopied(&source)).unwrap_or_default();
+        notes.extend(Box::pin(loss::known_loss(client, &own.mirror, uncopied)).await?);
         own = Box::pin(begin(here, own, &progress, options)).await?;
     } else if own.cuts != options.whole_transactions {
         let word = if own.cuts { "with" } else { "without" };
@@ -70,12 +73,19 @@ async fn end_wait(here: Side<'_>, own: &Pair, options: &Options) -> Result<Outco
     Ok(Outcome::changed(own, vec!["if the partner was promoted, both clusters accept writes".to_owned()]))
 }
 
+/// The ends of a primary that still responds. One attempt, because a forced fail-over must not wait for it.
+async fn running_primary(client: &Client, own: &Pair, partner: Option<Report>) -> Option<Progress> {
+    let other =
+        partner?.pair.filter(|it| own.phase == Phase::Standby && own.may_copy_from(&it.cluster, it))?;
+    Progress::of(&other, Side::partner(client).call(Call::Progress).await.ok()?).ok()
+}
+
 /// The reasons against a promotion.
-async fn objections(client: &Client, own: &Pair, progress: &Progress) -> Vec<String> {
-    let partner = match Side::partner(client).status().await {
+fn objections(own: &Pair, partner: &Result<Report, AdminError>, progress: &Progress) -> Vec<String> {
+    let partner = match partner {
         Ok(report) => report.partner_of(own).ok().and_then(|other| objection_of_partner(own, other)),
         // Its address leads to another cluster once the bootstrap name is switched.
-        Err(error) if is_transient(&error) || error.kind() == ErrorKind::NotFound => None,
+        Err(error) if is_transient(error) || error.kind() == ErrorKind::NotFound => None,
         Err(error) => Some(format!("the primary may still be running: {error}")),
     };
     let outdated = (own.phase != Phase::Standby).then(|| {

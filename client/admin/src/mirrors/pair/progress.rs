@@ -8,6 +8,7 @@ use protocol::Str;
 use wire::client::NamedPartition;
 
 use crate::AdminError;
+use crate::mirrors::loss::Uncopied;
 
 #[derive(Default)]
 pub(super) struct Progress {
@@ -89,6 +90,18 @@ impl Progress {
                 }
             })
         })
+    }
+
+    /// The offsets that this standby lacks in each partition, including the topics of which it has no copy.
+    pub(super) fn uncopied(&self, primary: &Progress) -> Uncopied {
+        let mut uncopied = Uncopied::new();
+        for (id, source) in primary.topics.iter().filter(|(_, source)| source.is_paired) {
+            for (index, end) in &source.ends {
+                let own = self.topics.get(id).and_then(|copy| copy.ends.get(index)).copied().unwrap_or(0);
+                uncopied.insert((Str::from(source.name.as_str()), *index), own..*end);
+            }
+        }
+        uncopied
     }
 
     /// The offsets of the primary that this standby lacks.

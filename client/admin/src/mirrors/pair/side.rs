@@ -31,7 +31,7 @@ impl<'a> Side<'a> {
         Side { client, is_relayed: true }
     }
 
-    async fn call(self, call: Call) -> Result<Vec<Report>, AdminError> {
+    pub(super) async fn call(self, call: Call) -> Result<Vec<Report>, AdminError> {
         let call = if self.is_relayed { Call::Partner(Box::new(call)) } else { call };
         let request = call.request();
         if !call.is_for_all_brokers() {

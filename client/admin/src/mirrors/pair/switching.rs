@@ -16,8 +16,8 @@ use metadata::pair::{Pair, Phase};
 use super::progress::Progress;
 use super::side::Side;
 use super::{Options, Outcome, conflict};
-use crate::mirrors::loss;
 use crate::mirrors::transactions::some_of;
+use crate::mirrors::{drill, loss};
 use crate::wait_limit::{Deadline, WaitLimit};
 use crate::{AdminError, Client, ErrorKind};
 
@@ -130,12 +130,20 @@ impl Switchover<'_> {
         let source = self.there.until(Call::Progress, &self.primary, &deadline, unready).await?;
         let uncopied = |it: &Progress| it.difference(&source, |_, _| true);
         let copy = self.here.until(Call::Progress, &self.standby, &deadline, uncopied).await?;
+        if self.options.compares_settings {
+            self.check_settings().await.map_err(|it| it.with_advice("; correct this, or add --force"))?;
+        }
         let mut notes = topic_notes(&copy, &source);
         notes.extend(loss::missing_objects(self.here.client, name).await?);
         if !self.options.executes {
             notes.push(format!("{} record(s) must be copied first", copy.lag(&source)));
         }
         Ok(notes)
+    }
+
+    async fn check_settings(&self) -> Result<(), AdminError> {
+        let differences = drill::different_settings(self.here.client).await?;
+        if differences.is_empty() { Ok(()) } else { Err(conflict(differences.join("; "))) }
     }
 
     /// Waits until the standby is close behind, while the primary still accepts writes.

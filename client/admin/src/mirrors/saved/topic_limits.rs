@@ -1,0 +1,84 @@
+//! Fits a saved record into the limits of its topic, which has accepted it at an earlier time and in another batch.
+
+use bytes::Bytes;
+use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, NO_TIMESTAMP, Record, RecordHeader};
+use protocol::bounds;
+
+use super::{BATCH_BYTES, TIMESTAMP_HEADER, TRANSACTION_TIMEOUT};
+use crate::AdminError;
+use crate::client::Client;
+use crate::configs::{Entity, EntityKind, describe_configs};
+
+/// With their levels, from the fastest to the strongest.
+const CODECS: [(Compression, Option<i32>); 6] = [
+    (Compression::Lz4, None),
+    (Compression::None, None),
+    (Compression::Snappy, None),
+    (Compression::Zstd, None),
+    (Compression::Gzip, Some(9)),
+    (Compression::Zstd, Some(19)),
+];
+/// The two lengths of a header take at most this space.
+const HEADER_OVERHEAD_BYTES: usize = 10;
+
+pub(super) struct TopicLimits {
+    batch_bytes_max: usize,
+    before_ms_max: i64,
+    after_ms_max: i64,
+}
+
+impl TopicLimits {
+    /// If the user may not describe the topic's configs, it assumes the default size and no limit of timestamps.
+    pub(super) async fn read(client: &Client, topic: &str) -> Result<TopicLimits, AdminError> {
+        let entity = Entity { kind: EntityKind::Topic, name: topic.to_owned() };
+        let results = describe_configs(client, &entity, &[]).await?;
+        let value = |name: &str| {
+            results.iter().flat_map(|it| &it.configs).find(|it| it.name.as_str() == name)?.value.clone()
+        };
+        let checks_time = value("message.timestamp.type").as_deref() == Some("CreateTime");
+        let time = |name: &str| {
+            value(name).filter(|_| checks_time).and_then(|it| it.parse().ok()).unwrap_or(i64::MAX)
+        };
+        Ok(TopicLimits {
+            batch_bytes_max: value("max.message.bytes")
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(bounds::BATCH_BYTES_MAX),
+            before_ms_max: time("message.timestamp.before.max.ms"),
+            after_ms_max: time("message.timestamp.after.max.ms"),
+        })
+    }
+
+    /// The record with the current time, if the topic would reject its timestamp.
+    pub(super) fn with_new_timestamp(&self, record: &Record, now_ms: i64) -> Option<Record> {
+        // The record becomes older on its way to the leader.
+        let margin_ms = (self.before_ms_max / 2).min(TRANSACTION_TIMEOUT.as_millis() as i64);
+        let accepted =
+            now_ms.saturating_sub(self.before_ms_max - margin_ms)..=now_ms.saturating_add(self.after_ms_max);
+        if record.timestamp == NO_TIMESTAMP || accepted.contains(&record.timestamp) {
+            return None;
+        }
+        let mut new = Record { timestamp: now_ms, ..record.clone() };
+        new.headers.push(RecordHeader {
+            key: Bytes::from_static(TIMESTAMP_HEADER.as_bytes()),
+            value: Some(Bytes::from(record.timestamp.to_string())),
+        });
+        Some(new)
+    }
+
+    /// A batch of only this record, if the producer's batch could be too large. None also if no codec makes it fit.
+    pub(super) fn own_batch(&self, record: &Record) -> Option<Batch> {
+        let size = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
+        let headers: usize =
+            record.headers.iter().map(|it| HEADER_OVERHEAD_BYTES + it.key.len() + size(&it.value)).sum();
+        if (size(&record.key) + size(&record.value) + headers).max(BATCH_BYTES) <= self.batch_bytes_max / 2 {
+            return None;
+        }
+        let mut batches = CODECS.into_iter().map(|(compression, compression_level)| {
+            let mut builder =
+                BatchBuilder::new(BatchOptions { compression, compression_level, ..BatchOptions::default() });
+            builder.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+            builder.finish()
+        });
+        batches.find(|batch| batch.size_bytes() <= self.batch_bytes_max)
+    }
+}
