@@ -56,6 +56,3 @@ pub fn survey(layout: &Layout, goals: &Goals) -> Survey {
         skew: EVEN_MEASURES.map(|measure| (measure, planning.skew(measure))).to_vec(),
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,12 +1,14 @@
 //! Layouts for the tests of the planner, and a model of what a cluster does with a plan.
+//!
+//! Unlike unit tests, this program links the optimized planner, whose CPU time one test limits.
+#![allow(clippy::unwrap_used)]
 
 mod balancing;
 mod healing;
 mod properties;
 
+use admin::balance::plan::*;
 use protocol::Str;
-
-use super::*;
 
 const MB: u64 = 1_000_000;
 const GB: u64 = 1000 * MB;
