@@ -52,8 +52,9 @@ struct Queue {
     limit: DeliveryLimit,
     /// The records since the last report.
     unreported: Activity,
-    /// The last report, with its time.
-    report: Option<(Instant, Background<()>)>,
+    reported_at: Option<Instant>,
+    /// The running report. It returns the counts that it could not store.
+    report: Option<Background<Activity>>,
 }
 
 impl Runner {
@@ -78,15 +79,15 @@ impl Runner {
             work: FuturesUnordered::new(),
             limit: DeliveryLimit::default(),
             unreported: Activity::default(),
+            reported_at: None,
             report: None,
         };
         queue.consumer.skips_leaderless = true;
         let result = queue.run(stops).await;
+        queue.await_report().await;
         queue.start_report();
+        queue.await_report().await;
         queue.consumer.close().await;
-        if let Some((_, report)) = queue.report {
-            let _ = queue.runner.task.kafka.host.clock().timeout(REPORT_INTERVAL, report).await;
-        }
         result
     }
 }
@@ -138,7 +139,11 @@ impl Queue {
             self.finish(done);
         }
         self.accept_finished();
-        if self.report.as_ref().is_none_or(|(at, _)| self.runner.now() >= *at + REPORT_INTERVAL) {
+        if let Some(unstored) = self.report.as_mut().and_then(FutureExt::now_or_never) {
+            self.end_report(unstored);
+        }
+        let is_due = self.reported_at.is_none_or(|at| self.runner.now() >= at + REPORT_INTERVAL);
+        if is_due && self.report.is_none() {
             self.start_report();
         }
         self.consumer.commit().await?;
@@ -159,15 +164,29 @@ impl Queue {
             }
         }
         let mut activity = std::mem::take(&mut self.unreported).plus(self.function.take_activity());
-        if self.report.is_some() && errors.is_empty() && activity == Activity::default() {
+        if self.reported_at.is_some() && errors.is_empty() && activity == Activity::default() {
             return;
         }
         activity.name.clone_from(&self.runner.task.definition.name);
         let kafka = &self.runner.task.kafka;
-        let store = Report { topic_id, errors, activity }.store(kafka.clone(), self.runner.input.clone());
+        let report = Report { topic_id, errors, activity: activity.clone() };
         // If the user lacks the permission, the log still has the errors.
-        let work = Background::spawn(&kafka.host, "function report", Box::pin(store.map(drop)));
-        self.report = Some((self.runner.now(), work));
+        let store = report.store(kafka.clone(), self.runner.input.clone());
+        let work = store.map(|result| result.map_or(activity, |()| Activity::default()));
+        self.report = Some(Background::spawn(&kafka.host, "function report", Box::pin(work)));
+        self.reported_at = Some(self.runner.now());
+    }
+
+    async fn await_report(&mut self) {
+        let Some(report) = self.report.take() else { return };
+        // Cancellation is safe: it only loses counts.
+        let unstored = self.runner.task.kafka.host.clock().timeout(REPORT_INTERVAL, report).await;
+        self.end_report(unstored.unwrap_or_default());
+    }
+
+    fn end_report(&mut self, unstored: Activity) {
+        self.report = None;
+        self.unreported = unstored.plus(std::mem::take(&mut self.unreported));
     }
 
     fn stop_passes(&self) {

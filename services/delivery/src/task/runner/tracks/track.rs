@@ -27,6 +27,8 @@ pub(super) struct Mark {
     pub(super) error: Option<String>,
     /// Each failure of the running pass needs a commit, which updates the counts.
     failures: u64,
+    /// So does the end of a pass, whose offset may be committed already.
+    finished_passes: u64,
 }
 
 /// How a track commits.
@@ -55,6 +57,7 @@ pub(super) struct Track {
     pub(super) read_end: i64,
     window_start: Instant,
     running: Option<Running>,
+    finished_passes: u64,
     output: Vec<Outgoing>,
     output_bytes: usize,
     pub(super) committer: Committer,
@@ -80,6 +83,7 @@ impl Track {
             read_end: offset,
             window_start: Instant::default(),
             running: None,
+            finished_passes: 0,
             output: Vec::new(),
             output_bytes: 0,
             committer,
@@ -182,6 +186,7 @@ impl Track {
             Ok(Outcome { output, .. }) => {
                 self.output_bytes += output.iter().map(Outgoing::size_bytes).sum::<usize>();
                 self.output.extend(output);
+                self.finished_passes += 1;
             }
             Err(Stopped) => self.rewind(self.mark().offset),
         }
@@ -214,6 +219,7 @@ impl Track {
             offset: of_pass.map_or(queued, |it| it.min(queued)),
             error: self.error().as_ref().map(ledger::short_error),
             failures: self.running.as_ref().map_or(0, |running| running.pass.failures()),
+            finished_passes: self.finished_passes,
         }
     }
 
