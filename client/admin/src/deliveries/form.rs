@@ -3,13 +3,14 @@
 use crate::{AdminError, units};
 
 /// The settings that are durations, although their names have no unit.
-const DURATIONS: [&str; 7] = [
+const DURATIONS: [&str; 8] = [
     "interval",
     "window",
     "call.timeout",
     "record.age.max",
     "error.retry.time",
     "reject.retry.time",
+    "retry.time",
     "retry.after.max",
 ];
 
