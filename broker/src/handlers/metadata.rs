@@ -27,7 +27,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
     let image = broker.metadata.current();
     let is_for_referral = !request.listener.is_empty();
     if is_for_referral && !cx.allowed(Operation::Describe, Resource::CLUSTER) {
-        return Reply::Now(MetadataResponse::default());
+        let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+        return Reply::Now(MetadataResponse { error_code, ..Default::default() });
     }
     let listener = if is_for_referral { &request.listener } else { &cx.listener().name };
     let zone = steering::zone_of(&broker.config, &image, &cx, request.steering).filter(|_| !is_for_referral);
