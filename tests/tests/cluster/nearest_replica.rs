@@ -68,8 +68,8 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
     let beyond = i64::try_from(RECORDS).unwrap() + 1;
     assert_eq!(fetch(&nodes[at(leader)], topic_id, beyond), ErrorCode::OffsetOutOfRange);
     assert_eq!(fetch(&nodes[at(near)], topic_id, 0), ErrorCode::None);
-    // The follower may just lack the records, which must not make a consumer reset its offset.
-    assert_eq!(fetch(&nodes[at(near)], topic_id, beyond), ErrorCode::NotLeaderOrFollower);
+    // The follower may just lack the records, so it checks with the leader.
+    assert_eq!(fetch(&nodes[at(near)], topic_id, beyond), ErrorCode::OffsetOutOfRange);
 
     nodes[at(near)].kill();
     // Sent to a replica that is gone, librdkafka stays with it for five minutes.

@@ -172,15 +172,13 @@ fn only_a_follower_with_consumers_gets_a_response_for_a_high_watermark() {
 }
 
 #[test]
-fn a_follower_reports_an_expired_offset() {
-    for (via, beyond) in
-        [("network", ErrorCode::NotLeaderOrFollower), ("bucket", ErrorCode::OffsetOutOfRange)]
-    {
+fn a_follower_reports_the_offsets_that_the_leader_lacks() {
+    for via in ["network", "bucket"] {
         let case = Case::start(via);
         case.run(case.produce(LEADER));
         case.at(LEADER, |node| async move { requests::delete_records(&node, PARTITION, 1).await }).unwrap();
         let errors = [0, 1, 2].map(|offset| case.fetch_error(ENTRY, 11, offset));
-        assert_eq!(errors, [ErrorCode::OffsetOutOfRange, ErrorCode::None, beyond]);
+        assert_eq!(errors, [ErrorCode::OffsetOutOfRange, ErrorCode::None, ErrorCode::OffsetOutOfRange]);
     }
 }
 
@@ -200,10 +198,10 @@ fn an_entry_serves_records_that_only_its_own_retention_has_deleted() {
 }
 
 /// Whether a follower that is cut off makes a consumer leave an offset that the leader has.
-fn moves_a_consumer(broker: broker::Broken) -> [bool; 2] {
+fn moves_a_consumer(via: &'static str, broker: broker::Broken) -> [bool; 2] {
     let layout = Layout { has_default_times: true, ..layout() };
-    let case = Case::on(Cluster::start(1, layout, Broken { broker, ..Default::default() }), "bucket");
-    case.run(case.produce(ENTRY));
+    let case = Case::on(Cluster::start(1, layout, Broken { broker, ..Default::default() }), via);
+    case.run(case.produce(LEADER));
     let cluster = &case.cluster;
     [1, LEADER]
         .into_iter()
@@ -221,11 +219,13 @@ fn moves_a_consumer(broker: broker::Broken) -> [bool; 2] {
 
 #[test]
 fn only_the_leader_decides_range_and_divergence() {
-    assert_eq!(moves_a_consumer(broker::Broken::default()), [false; 2]);
-    assert_eq!(
-        moves_a_consumer(broker::Broken { follower_decides_truncation: true, ..Default::default() }),
-        [true; 2]
-    );
+    for via in ["network", "bucket"] {
+        assert_eq!(moves_a_consumer(via, broker::Broken::default()), [false; 2]);
+        assert_eq!(
+            moves_a_consumer(via, broker::Broken { follower_decides_truncation: true, ..Default::default() }),
+            [true; 2]
+        );
+    }
 }
 
 #[test]

@@ -41,7 +41,9 @@ impl Fetch {
     ) -> Result<(PartitionResult, Availability), ErrorCode> {
         let here = Availability::of(&Fetched::nothing(partition.offsets()));
         let error = match self.call_leader(partition, request).await {
-            Some(mut data) if data.error_code == ErrorCode::None.code() => {
+            Some(mut data)
+                if data.error_code == ErrorCode::None.code() && self.relays_records(partition, request) =>
+            {
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 if bytes > request.bytes_max && !request.at_least_one {
                     data.records = Some(Records::default());
@@ -58,23 +60,23 @@ impl Fetch {
     }
 
     /// A consumer that has chosen a follower returns to the leader by itself, unless its offset has expired.
-    fn leader_to_call(&self, partition: &Partition, request: &ReadRequest) -> Option<i32> {
-        let id = partition.id;
-        if request.offset < partition.offsets().log_start {
-            return self.image.topics.partition(id.topic_id, id.partition).map(|it| it.leader);
-        }
-        steering::represented_leader(&self.broker.config, &self.image, &partition.topic, id.partition)
+    fn relays_records(&self, partition: &Partition, request: &ReadRequest) -> bool {
+        let (config, index) = (&self.broker.config, partition.id.partition);
+        request.offset < partition.offsets().log_start
+            || steering::represented_leader(config, &self.image, &partition.topic, index).is_some()
     }
 
     async fn call_leader(&self, partition: &Partition, request: &ReadRequest) -> Option<PartitionData> {
         let (clock, (role, leader_epoch)) = (self.broker.host.clock(), partition.role_and_epoch());
-        let leader = self.leader_to_call(partition, request).filter(|_| role == Role::Follower)?;
+        let registered = self.image.topics.partition(partition.id.topic_id, partition.id.partition);
+        let leader = registered.filter(|_| role == Role::Follower)?.leader;
         let deadline = *self.relay_deadline.get_or_init(|| clock.now() + LEADER_WAIT_MAX);
         // After a wait, the partition may have an epoch in which the consumer must validate its position.
         if clock.now() >= deadline || ![-1, leader_epoch].contains(&request.leader_epoch) {
             return None;
         }
-        let max_bytes = i32::try_from(request.bytes_max).unwrap_or(i32::MAX);
+        let bytes_max = if self.relays_records(partition, request) { request.bytes_max } else { 0 };
+        let max_bytes = i32::try_from(bytes_max).unwrap_or(i32::MAX);
         let partitions = vec![FetchPartition {
             partition: partition.id.partition,
             current_leader_epoch: leader_epoch,
