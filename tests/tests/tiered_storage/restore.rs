@@ -265,7 +265,7 @@ fn a_deleted_topic_is_restored_with_its_copied_records_and_settings() {
     let deleted_ms = wait_for_deleted_ms(&dir);
     assert_eq!(site.cli.rows("topic restore --list", &["topic", "partitions"]), json!([["t", 3]]));
     let output = site.cli.run("topic restore t -o json");
-    assert!(output.err.contains("only the segments that were copied"), "{output:?}");
+    assert!(output.err.contains("only the records that were copied"), "{output:?}");
     assert!(output.err.contains("committed transactions were open"), "{output:?}");
     let report: Value = serde_json::from_str(&output.out()).unwrap();
     assert_eq!(

@@ -68,7 +68,7 @@ async fn save(
     let image = logs.metadata.applied();
     progress.forget_before(context.oldest_kept_ms(&image));
     progress.offset_shards = image.topics.by_id(lineage).map_or(0, |topic| topic.partitions.len() as i32);
-    let mut coverages: Vec<(PartitionId, Coverage)> = {
+    let compacted: Vec<(PartitionId, Coverage)> = {
         let copied = context.copied.state.lock();
         if copied.image.as_ref().is_some_and(|saved| cluster_state::is_same(saved, &image)) {
             progress.history_complete_ms = confirmed_ms;
@@ -86,10 +86,15 @@ async fn save(
             }
         }
     }
-    coverages
-        .extend(stream::iter(reads).buffered(LOGS_AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
-    for (id, coverage) in coverages {
-        progress.coverages.entry(id.topic_id.to_string()).or_default().insert(id.partition, coverage);
+    let tiered = stream::iter(reads).buffered(LOGS_AT_ONCE).collect::<Vec<_>>().await;
+    for (coverages, is_compacted) in [(compacted, true), (tiered.into_iter().flatten().collect(), false)] {
+        for (id, coverage) in coverages {
+            let topic_id = id.topic_id.to_string();
+            if image.features.has_weir_formats_3() {
+                progress.note_kind(&topic_id, is_compacted);
+            }
+            progress.coverages.entry(topic_id).or_default().insert(id.partition, coverage);
+        }
     }
     let written = progress.write(bucket, &key, Condition::Always).await;
     *memory = Some((lineage, progress));

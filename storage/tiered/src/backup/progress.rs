@@ -1,7 +1,7 @@
 //! How far the logs that one broker leads are in the bucket. The objects of an idle partition cannot show whether later
 //! records exist, and one document for each broker costs far fewer requests than a write for each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,12 +18,15 @@ pub struct Coverage {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// By topic id and partition.
+    /// By topic id and partition. After a change between tiering and a backup, the earlier ones are under `ID/TIME`.
     pub coverages: BTreeMap<String, BTreeMap<i32, Coverage>>,
     /// The history of the cluster has all changes before this time. 0 if this broker has never written it.
     pub history_complete_ms: i64,
     /// The number of partitions of `__consumer_offsets`.
     pub offset_shards: i32,
+    /// The ids of the topics whose coverages are those of a compacted log.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub compacted: BTreeSet<String>,
 }
 
 impl Document for Progress {
@@ -38,6 +41,25 @@ impl Progress {
             coverages.retain(|_, coverage| coverage.complete_ms >= time_ms);
             !coverages.is_empty()
         });
+        self.compacted.retain(|id| self.coverages.contains_key(id));
+    }
+
+    /// Tiering and a backup write different objects, so the points before a change need the coverages of that time.
+    pub fn note_kind(&mut self, topic_id: &str, is_compacted: bool) {
+        let has_changed = match is_compacted {
+            true => self.compacted.insert(topic_id.to_owned()),
+            false => self.compacted.remove(topic_id),
+        };
+        if has_changed && let Some(earlier) = self.coverages.get(topic_id).cloned() {
+            let time_ms = earlier.values().map(|it| it.complete_ms).max().unwrap_or(0);
+            self.coverages.entry(format!("{topic_id}/{time_ms}")).or_insert(earlier);
+        }
+    }
+
+    pub fn coverages_of(&self, topic_id: &str, partition: i32) -> Vec<Coverage> {
+        let all =
+            self.coverages.range(topic_id.to_owned()..).take_while(|(key, _)| key.starts_with(topic_id));
+        all.filter_map(|(_, coverages)| coverages.get(&partition).copied()).collect()
     }
 }
 

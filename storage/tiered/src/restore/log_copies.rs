@@ -261,7 +261,7 @@ pub(super) async fn whole_generation(
     let Some(generation) = lost.or(selected) else { return Ok(Stored::default()) };
     let mut candidate = Candidate::of_generation(bucket, catalog, generation).await?;
     let manifest = &candidate.manifest;
-    let wanted = if selection == Selection::Expired { manifest.with_expired() } else { manifest.live() };
+    let wanted = if selection == Selection::Expired { manifest.as_of(i64::MIN) } else { manifest.live() };
     let target = Target { time_ms: None, complete_ms: i64::MAX, read_until: 0, has_snapshots: false };
     let stored = candidate.cut(bucket, wanted, target).await?.unwrap_or_default();
     let is_other = |one: &Generation| one.is_set_aside() && one.keys.dir != stored.dir;

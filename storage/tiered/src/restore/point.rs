@@ -370,8 +370,8 @@ impl Search<'_> {
     }
 
     async fn load(&self, topic: &SavedTopic, partition: i32) -> Result<LogCopies, RemoteError> {
-        let coverage = |progress: &Progress| progress.coverages.get(&topic.id)?.get(&partition).copied();
-        let coverages: Vec<Coverage> = self.progress.iter().filter_map(coverage).collect();
+        let coverages: Vec<Coverage> =
+            self.progress.iter().flat_map(|progress| progress.coverages_of(&topic.id, partition)).collect();
         let topic_id: Uuid = topic.id.parse().map_err(|error| RemoteError::damaged(&self.keys.dir, error))?;
         let id = PartitionId { topic_id, partition };
         if topic.id == self.keys.lineage() {

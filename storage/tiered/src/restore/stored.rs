@@ -71,7 +71,7 @@ impl Stored {
         let has_set_aside = !manifest.abandoned.is_empty() && !matches!(selection, Selection::SetAside(_));
         let manifest = match selection {
             Selection::Live => manifest.live(),
-            Selection::Expired => manifest.with_expired(),
+            Selection::Expired => manifest.as_of(i64::MIN),
             Selection::SetAside(number) => {
                 let run = manifest.set_aside().into_iter().nth(number.saturating_sub(1));
                 run.map(|run| run.manifest).unwrap_or_default()

@@ -22,6 +22,7 @@ fn the_check_finds_damaged_and_missing_bundles_and_verify_repairs_them() {
     let site = Site::start(1, bucket.path(), BUNDLED);
     site.create("t", "-p 1 -c remote.storage.enable=true");
     site.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    site.wait_for_backup(2, 0);
     wait_for_point(&site, &moment());
     for value in ["first", "second"] {
         ["t", "state"]
@@ -51,4 +52,29 @@ fn the_check_finds_damaged_and_missing_bundles_and_verify_repairs_them() {
         site.weir(&format!("topic restore {topic}"));
         assert_eq!(site.records(topic, "-p 0"), records);
     }
+}
+
+#[test]
+fn records_come_back_after_a_trim_inside_a_segment_and_after_a_change_to_compaction() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &BUNDLED[..2]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let dir = lost.create("t", "-p 1 -c remote.storage.enable=true");
+    lost.fill("t", 0, 3);
+    lost.wait_for_backup(1, 0);
+    let time = moment();
+    wait_for_point(&site, &time);
+    lost.weir("topic delete-records t -p 0 --before 2");
+    let has_start = || read::<Manifest>(&dir.join("0/manifest")).is_some_and(|it| it.start() == 2);
+    LONG_WAIT.until("the bucket has the log start", has_start);
+    lost.weir("topic restore t --expired --as full");
+    assert_eq!(lost.committed_offsets("full"), [0, 1, 2]);
+
+    lost.weir("config set topic t remote.storage.enable=false remote.log.delete.on.disable=true");
+    lost.fill("t", 0, 2);
+    lost.weir("config set topic t cleanup.policy=compact weir.remote.backup.enable=true");
+    super::compacted::wait_for_generation(&dir, 5);
+    wait_for_point(&site, &moment());
+    site.weir(&format!("cluster restore --time {time}"));
+    assert_eq!(site.committed_offsets("t"), [0, 1, 2]);
 }

@@ -31,7 +31,7 @@ fn generations(dir: &Path) -> Vec<Manifest> {
         .collect()
 }
 
-fn wait_for_generation(dir: &Path, end: i64) {
+pub(super) fn wait_for_generation(dir: &Path, end: i64) {
     LONG_WAIT
         .until("the log is copied", || generations(dir).last().is_some_and(|newest| newest.end() == end));
 }

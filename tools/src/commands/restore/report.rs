@@ -54,7 +54,7 @@ pub(super) fn add(
         note_later_records(output, restored.iter().flat_map(|(_, receipts)| *receipts));
     } else if restored.iter().any(|(topic, _)| topic.is_in_bucket()) {
         output.note(
-            "a restore has only the segments that were copied to the bucket; later records are missing, and the \
+            "a restore has only the records that were copied to the bucket; later records are missing, and the \
              topic's retention applies again",
         );
     }
