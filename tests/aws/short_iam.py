@@ -139,10 +139,15 @@ class Policies(ClusterTest):
         self.assertIn("InnerWildcard", self.import_policy(text).output)
         self.assertNotIn(self.user, self.cluster.weir("acl", "list").stdout)
         self.import_policy(text, "--execute")
-        client, denied = self.cluster.client("kinesis", self.cluster.create_key(self.user)), "AccessDeniedException"
-        for topic, code in ("orders-1", None), ("orders-secret", denied), ("ab", denied):
-            self.kinesis.create_stream(StreamName=topic, ShardCount=1)
-            self.assertEqual(error_code(client.put_record, StreamName=topic, PartitionKey="k", Data=b"x"), code, topic)
+        key = self.cluster.create_key(self.user)
+        config = client_settings(self.cluster, awsAccessKeyId=key.id, awsSecretAccessKey=key.secret)
+        for topic, is_denied in ("orders-1", False), ("orders-secret", True), ("ab", True):
+            self.cluster.weir("topic", "create", topic)
+            result = self.cluster.weir("produce", topic, "-v", "x", config=config, fails=is_denied)
+            self.assertEqual("TOPIC_AUTHORIZATION_FAILED" in result.output, is_denied, result.output)
+        self.kinesis.create_stream(StreamName="orders-2", ShardCount=1)
+        put = self.cluster.client("kinesis", key).put_record
+        self.assertEqual(error_code(put, StreamName="orders-2", PartitionKey="k", Data=b"x"), "AccessDeniedException")
 
     def test_a_deny_statement_without_an_equivalent_stops_the_import(self):
         text = policy(self.write_orders, statement("Deny", "WriteData", "*-secret", Sid="Suffix"))

@@ -54,7 +54,7 @@ test('the replication factor changes after a preview, and a lower one needs a co
   }
   for (const factor of ['4', '0', 'x']) {
     await preview(factor);
-    assert.match(await page.getByRole('alert').innerText(), /only 3 brokers accept|not a valid value for factor/);
+    assert.match(await page.getByRole('alert').innerText(), /only 3 brokers can accept|not a valid value for factor/);
   }
   assert.match(await preview('3'), /Data to copy/);
   await assertAccessible(page, 'replication-factor');

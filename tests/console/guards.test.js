@@ -15,6 +15,8 @@ test('the address in the log shows a first page below 100 KB', async () => {
   const bodies = [];
   page.on('response', (response) => bodies.push(response.body()));
   const response = await page.goto(address);
+  // The body of a later update may be pending when the tab closes.
+  page.removeAllListeners('response');
   assert.equal(response.status(), 200);
   const policy = response.headers()['content-security-policy'];
   assert.match(policy, /^default-src 'none'; script-src 'self'; style-src 'self';/);

@@ -165,7 +165,11 @@ fn open(release: &Path, kind: &Kind) {
     }
     for start in ["first", "second"] {
         Node::launch_all(&mut nodes);
-        assert_eq!(contents(&nodes[0]), expected, "{what}, after its {start} start");
+        let mut found = contents(&nodes[0]);
+        if start == "second" {
+            take_balancer_mode(&mut found);
+        }
+        assert_eq!(found, expected, "{what}, after its {start} start");
         if let Some(sessions) = &sessions {
             assert_eq!(groups::describe(&nodes[0]), sessions["groups"], "{what}, after its {start} start");
             log_ins::check(&nodes[0], &sessions["cookies"]);
@@ -185,6 +189,13 @@ fn open(release: &Path, kind: &Kind) {
             assert_eq!(node.stop(), Some(0), "{what}: {}", node.log());
         }
     }
+}
+
+/// Raising `weir.version` to 3 stores the mode of an upgraded cluster.
+fn take_balancer_mode(contents: &mut Value) {
+    let configs = contents["configs"].as_array_mut().expect("rows");
+    let modes: Vec<Value> = configs.extract_if(.., |row| row["config"] == "weir.balancer.mode").collect();
+    assert!(!modes.is_empty() && modes.iter().all(|row| row["value"] == "propose"), "{modes:?}");
 }
 
 /// Raises the feature levels as an operator does after an upgrade, and lowers `transaction.version` again.

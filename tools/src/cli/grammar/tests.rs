@@ -8,7 +8,7 @@ use crate::cli::values;
 
 /// The last words of the commands that only read, or only serve. All others need `--dry-run`.
 const READING: &str = "list describe lag offsets wait versions check diff history plan verify find-hanging export \
-    health quorum log-dirs size balancer dump-metadata random-uuid consume completions server worker";
+    drill health quorum log-dirs size balancer dump-metadata random-uuid consume completions server worker";
 
 fn parsed(line: &str) -> Result<String, String> {
     let words = ["weir"].into_iter().chain(line.split_whitespace()).map(OsString::from);
