@@ -83,7 +83,11 @@ async fn submit(
         let partitions = vec![(topic, partition.id.partition)];
         let codes = broker.verifier.verify(transactional_id, producer, partitions, adds).await;
         if let Some(error) = codes.into_iter().find(|code| *code != ErrorCode::None) {
-            return Err(error);
+            // A fail-over loses all transactional ids. In this response, Java does not know the code for that, and Kafka
+            // Streams would stop. It recovers from being fenced.
+            let is_lost = error == ErrorCode::InvalidProducerIdMapping
+                && broker.metadata.current().configs.pair().is_some_and(|pair| pair.failover_epoch > 0);
+            return Err(if is_lost { ErrorCode::InvalidProducerEpoch } else { error });
         }
     }
     broker.groups.submit_transactional(&group, producer, guard, |ticket| {

@@ -16,6 +16,7 @@ use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::ClientSecurity;
 
 use super::{Addition, TransactionCoordinator, by_topic};
+use crate::cluster::auto_creation::{AutoCreation, Requester};
 use crate::coordinators::locate;
 use crate::replication::local_logs::LocalLogs;
 use crate::replication::peers::Peers;
@@ -23,6 +24,7 @@ use crate::replication::peers::Peers;
 pub struct Verifier {
     logs: LocalLogs,
     coordinator: Arc<TransactionCoordinator>,
+    auto_creation: Arc<AutoCreation>,
     peers: Peers,
 }
 
@@ -30,9 +32,10 @@ impl Verifier {
     pub fn new(
         logs: &LocalLogs,
         coordinator: Arc<TransactionCoordinator>,
+        auto_creation: Arc<AutoCreation>,
         security: Option<ClientSecurity>,
     ) -> Verifier {
-        Verifier { logs: logs.clone(), coordinator, peers: Peers::new(logs, security) }
+        Verifier { logs: logs.clone(), coordinator, auto_creation, peers: Peers::new(logs, security) }
     }
 
     /// Whether the first batch of a transaction needs `verify`. The operator can disable it for partitions that clients
@@ -57,6 +60,11 @@ impl Verifier {
         let clock = self.logs.host.clock();
         let start = clock.now();
         let location = locate(&self.logs.metadata.current(), InternalTopic::TransactionState, id);
+        if location.is_none() && self.logs.metadata.current().configs.pair().is_some() {
+            // The producer comes from the other cluster. It retries without FindCoordinator, which creates the topic.
+            let topic = Str::from_static(InternalTopic::TransactionState.name());
+            self.auto_creation.start(&Requester::Broker, vec![topic]);
+        }
         let errors = match location.map_or(NO_LEADER, |location| location.leader) {
             NO_LEADER => vec![ErrorCode::CoordinatorNotAvailable; partitions.len()],
             leader if leader != self.logs.config.node_id => {

@@ -172,6 +172,23 @@ fn a_broker_accepts_a_client_that_expects_the_other_cluster_of_its_pair() {
 }
 
 #[test]
+fn a_failover_fences_a_transactional_producer_that_does_not_look_for_its_coordinator() {
+    let [_east, west] = mirrored("--standby", &[]);
+    west.run("mirror failover dr --force --execute");
+    let metadata = requests::send(&west.node.connect(), ApiKey::Metadata, json!({"topics": [{"name": "t"}]}));
+    let topic = json!({"topicId": metadata["topics"][0]["topicId"], "partitions": [{"partitionIndex": 0}]});
+    let commit = json!({"transactionalId": "app", "producerId": 7, "groupId": "g", "topics": [topic]});
+    let fenced = ErrorCode::InvalidProducerEpoch.code();
+    requests::send_until(
+        &west.node,
+        ApiKey::TxnOffsetCommit,
+        &commit,
+        "/topics/0/partitions/0/errorCode",
+        fenced,
+    );
+}
+
+#[test]
 fn a_deleted_topic_keeps_its_records_for_the_grace_period() {
     let [east, west] = mirrored("--standby", &[]);
     east.run("topic delete t");

@@ -144,7 +144,12 @@ impl BrokerServer {
             console_users: ConsoleUsers::new(&logs, &link, security),
             local_configs: security.local_configs(),
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),
-            verifier: Verifier::new(&logs, Arc::clone(&transactions), to_brokers.clone()),
+            verifier: Verifier::new(
+                &logs,
+                Arc::clone(&transactions),
+                Arc::clone(&auto_creation),
+                to_brokers.clone(),
+            ),
             validator: Validator::new(host),
             parcels: Parcels::new(&logs, held, &to_brokers),
             relays: Peers::for_relays(&logs, to_brokers.clone()),
