@@ -13,11 +13,12 @@ mod holding;
 mod policy;
 mod queues;
 mod routing;
+mod run_order;
 mod sweep;
 mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ use self::policy::{Policy, RateMeter};
 use self::queues::{ConnectionKey, QueueKey, Queued, Queues, connection_key};
 pub(crate) use self::queues::{after_failure, fails_later_batches, failure};
 pub(crate) use self::routing::Route;
+use self::run_order::RunOrder;
 use self::transfer::Health;
 use crate::metrics::parcels::ParcelMetrics;
 use crate::partition::Carried;
@@ -67,8 +69,10 @@ pub struct Parcels {
     /// Separate connections, because a response waits for the earlier ones.
     to_receivers: Peers,
     to_leaders: Peers,
+    pub(crate) run_order: RunOrder,
     state: Mutex<State>,
     changed: Notify,
+    was_used: AtomicBool,
 }
 
 struct State {
@@ -132,6 +136,7 @@ impl Parcels {
             metrics,
             to_receivers: Peers::for_relays(logs, security.clone()),
             to_leaders: Peers::for_relays(logs, security.clone()),
+            run_order: RunOrder::default(),
             state: Mutex::new(State {
                 settings,
                 settings_offset: -1,
@@ -146,6 +151,7 @@ impl Parcels {
                 is_stopping: false,
             }),
             changed: Notify::new(),
+            was_used: AtomicBool::new(false),
         })
     }
 
@@ -153,6 +159,12 @@ impl Parcels {
     #[inline]
     pub(crate) fn are_queued(cx: &Context) -> bool {
         cx.peer().queued_batches.load(Ordering::Acquire) > 0
+    }
+
+    /// Whether this broker has ever queued a batch. Takes no lock.
+    #[inline]
+    pub(crate) fn was_used(&self) -> bool {
+        self.was_used.load(Ordering::Relaxed)
     }
 
     /// Queues a batch behind the earlier ones of its connection. It is appended even if the producer disconnects.
@@ -166,6 +178,7 @@ impl Parcels {
         let Submission { partition, batch, route, conditions, transaction, disconnects_on_error } =
             submission;
         let (clock, queue) = (self.logs.host.clock(), (connection_key(cx), partition));
+        self.was_used.store(true, Ordering::Relaxed);
         let (producer, result) = queues::Producer::new(cx, disconnects_on_error);
         let reserve = self.queue_budget.reserve(batch.size_bytes() + BATCH_OVERHEAD_BYTES);
         let Ok(memory) = clock.timeout(MEMORY_WAIT_MAX, reserve).await else {
@@ -202,7 +215,7 @@ impl Parcels {
                 let state = &mut *self.state.lock();
                 state.closed.extend(state.open.take_if(|open| open.closes_at <= now || state.is_stopping));
                 closes_at = state.open.as_ref().map(|open| open.closes_at);
-                (std::mem::take(&mut state.closed), state.queues.take_ready())
+                (std::mem::take(&mut state.closed), state.queues.take_ready(host.entropy()))
             };
             for parcel in closed {
                 drop(host.spawn("parcel upload", Arc::clone(&self).deliver(parcel)));

@@ -19,6 +19,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 DIRECTORY = Path(os.environ["BENCH_DIRECTORY"])
+STORE = os.environ["STORE_DIRECTORY"]
 WEIR = os.environ["WEIR_BINARY"]
 IDS = (1, 2, 3)
 # By the size of batches in KiB: the most bytes between zones for each produced byte, through the bucket.
@@ -176,14 +177,14 @@ def main():
     systems = ["kafka", "network", "bucket", "auto"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--systems", nargs="+", choices=systems, default=systems)
-    parser.add_argument("--seconds", type=float, default=60, help="of each row; a third of it warms a system up")
+    parser.add_argument("--seconds", type=float, default=45, help="of each row; a third of it warms a system up")
     parser.add_argument("--mb", type=float, default=10, help="produced megabytes per second")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of all nodes")
     args, faults = parser.parse_args(), []
     for line in ("link set lo up", "link add br0 type bridge", "link set br0 up"):
         run(f"ip {line}")
     with ExitStack() as stack:
-        start(stack, f"tests/runtimes.sh s3 {DIRECTORY}/s3 9000", stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        start(stack, f"tests/runtimes.sh s3 {STORE} 9000", stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         wait_for("tests/runtimes.sh s3-curl --request PUT http://127.0.0.1:9000/bench")
         zones = [Zone(stack, number) for number in IDS]
         print(f"| {COLUMNS} |\n|{'---|' * len(COLUMNS.split('|'))}", flush=True)

@@ -131,6 +131,25 @@ impl FetchContext {
         Some(successor)
     }
 
+    /// Queues this fetch. The receiver completes when the previous fetch drops its sender. None without a session.
+    pub fn enqueue(&self) -> Option<(Option<oneshot::Receiver<()>>, oneshot::Sender<()>)> {
+        let (turn, ended) = oneshot::channel();
+        Some((self.session()?.last_queued.replace(ended), turn))
+    }
+
+    /// Lets a queued fetch act as the newest one. Returns the partitions to read, in order.
+    pub fn resume(&mut self, name_of: impl Fn(Uuid) -> Option<Str>) -> Vec<PartitionRequest> {
+        let Kind::Incremental { session, epoch, idle, .. } = &mut self.0 else { return Vec::new() };
+        let mut session = session.lock();
+        session.activate_changed(|_, _| {});
+        (*epoch, *idle) = (session.epoch, session.idle());
+        session.requested(name_of)
+    }
+
+    pub fn is_newest(&self) -> bool {
+        self.session().is_some()
+    }
+
     /// The session, if this is its newest fetch.
     fn session(&self) -> Option<MutexGuard<'_, Session>> {
         let Kind::Incremental { session, epoch, .. } = &self.0 else { return None };

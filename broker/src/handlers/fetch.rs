@@ -13,6 +13,7 @@
 
 mod entries;
 mod followers;
+mod queued;
 mod quotas;
 mod response;
 mod session;
@@ -51,6 +52,13 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
             return Reply::Now(FetchResponse { error_code: error.code(), ..Default::default() });
         }
     };
+    if request.is_queued
+        && fetch.can_overlap
+        && let Some((previous, turn)) = fetch.session.enqueue()
+    {
+        let deadline = fetch.broker.host.clock().now() + limit.min(bounds::CLIENT_WAIT_MAX);
+        return fetch.respond_in_turn(request, deadline, previous, turn);
+    }
     let mut set = match fetch.read_set(&request, requested) {
         Ok(set) => set,
         Err(error) => return Reply::Now(refused_all(&request, fetch.cx.version, error)),

@@ -428,7 +428,7 @@ impl Produce<'_> {
         };
         waiting.flushes.extend(flush.map(|flush| (at, flush)));
         if self.acks == -1 {
-            let commit = partition.committed(appended.last_offset, leader_epoch);
+            let commit = partition.committed_for_producer(appended.last_offset, leader_epoch);
             waiting.add_commit(at, commit, partition, settings);
         }
         accepted(index, &appended)

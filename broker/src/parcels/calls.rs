@@ -20,7 +20,8 @@ use crate::replication::replica_fetchers::HeldBatches;
 pub(super) const CALL_BYTES: usize = 2 << 20;
 const NO_RESPONSE: &str = "the leader of the partition did not respond to this broker";
 
-/// Serves an append call on this broker. It takes the batches in the order of the call, and returns a result for each.
+/// Serves an append call on this broker. It takes the batches in the order of the call, and returns a result for each,
+/// or none if the call must be repeated.
 pub type Appender =
     Arc<dyn Fn(EnvelopeRequest, Vec<Batch>) -> BoxFuture<'static, Vec<AppendResult>> + Send + Sync>;
 
@@ -42,11 +43,11 @@ pub(super) struct Call {
 pub(super) fn combine(image: &Image, runs: Vec<Run>) -> Vec<Call> {
     let (mut open, mut calls) = (BTreeMap::new(), Vec::new());
     for run in runs {
-        let id = run[0].contents.queue.1;
+        let id = run.batches[0].contents.queue.1;
         let leader = image.topics.partition(id.topic_id, id.partition).map_or(-1, |it| it.leader);
-        let key = (leader, run[0].transaction.clone());
+        let key = (leader, run.batches[0].transaction.clone());
         let call = open.entry(key.clone()).or_insert_with(|| Call { leader, runs: Vec::new(), bytes: 0 });
-        call.bytes += run.iter().map(|it| it.contents.bytes.len()).sum::<usize>();
+        call.bytes += run.batches.iter().map(|it| it.contents.bytes.len()).sum::<usize>();
         call.runs.push(run);
         if call.bytes >= CALL_BYTES {
             calls.extend(open.remove(&key));
@@ -66,20 +67,18 @@ impl Parcels {
         let request = self.request(&call);
         let results = if call.leader == self.logs.config.node_id {
             let batches: Vec<Batch> =
-                call.runs.iter().flatten().map(|it| it.contents.batch.clone()).collect();
+                call.runs.iter().flat_map(|run| &run.batches).map(|it| it.contents.batch.clone()).collect();
             let count = batches.len();
             let results = self.logs.host.spawn_isolated("carried append", appender(request, batches)).await;
-            Some(results.unwrap_or_else(|_| no_response(count)))
+            results.unwrap_or_else(|_| no_response(count))
         } else {
             self.call_leader(call.leader, &request).await
         };
         let (mut state, now) = (self.state.lock(), self.logs.host.clock().now());
-        let mut results = results.map(Vec::into_iter);
+        let mut results = results.into_iter();
         for run in call.runs {
-            match &mut results {
-                Some(results) => state.queues.finish(run, results, now),
-                None => state.queues.resend(run),
-            }
+            let of_run = results.by_ref().take(run.batches.len()).collect();
+            state.queues.finish(run, of_run, now);
         }
         self.changed.notify_one();
     }
@@ -107,38 +106,42 @@ impl Parcels {
         };
         let mut request = EnvelopeRequest { entry_id: own, ..Default::default() };
         for run in &call.runs {
-            let (id, batches) = (run[0].contents.queue.1, run.iter().map(&mut describe).collect());
+            let (id, batches) =
+                (run.batches[0].contents.queue.1, run.batches.iter().map(&mut describe).collect());
             request.runs.push(CarriedRun {
                 topic_id: id.topic_id,
                 partition: id.partition,
                 batches,
+                id: run.id,
+                follows: run.follows,
                 ..Default::default()
             });
         }
         request.request_data =
             if let [only] = &attached[..] { only.clone() } else { Bytes::from(attached.concat()) };
-        if let Some(transaction) = &call.runs[0][0].transaction {
+        if let Some(transaction) = &call.runs[0].batches[0].transaction {
             request.transactional_id = transaction.id.clone();
             request.produce_version = transaction.produce_version;
         }
         request
     }
 
-    /// None if the leader has lost a download, and has appended nothing.
-    async fn call_leader(&self, leader: i32, request: &EnvelopeRequest) -> Option<Vec<AppendResult>> {
+    /// Empty if the leader has appended nothing, because it lacks a download or an earlier run.
+    async fn call_leader(&self, leader: i32, request: &EnvelopeRequest) -> Vec<AppendResult> {
         let response = self.to_leaders.call(leader, request).await;
         let batches: Vec<&CarriedBatch> = request.runs.iter().flat_map(|run| &run.batches).collect();
         let results = match response {
             Ok(response) if response.results.len() == batches.len() => response.results,
-            Ok(_) if batches.iter().any(|it| !it.is_attached) => return None,
+            Ok(_) if batches.iter().any(|it| !it.is_attached) => Vec::new(),
+            Ok(_) if request.runs.iter().any(|run| run.follows != 0) => Vec::new(),
             _ => no_response(batches.len()),
         };
-        for (batch, result) in batches.iter().zip(&results) {
-            if result.error_code != ErrorCode::None.code() {
+        for (at, batch) in batches.iter().enumerate() {
+            if results.get(at).is_none_or(|result| result.error_code != ErrorCode::None.code()) {
                 self.holding.take(batch.parcel, batch.index);
             }
         }
-        Some(results)
+        results
     }
 
     /// The batches of an append call from another broker. None if one is missing or damaged.

@@ -1,18 +1,23 @@
 //! The mode `auto` for one connection: it uses the bucket only while it keeps most of its rate. This code has no I/O.
 //!
 //! ```text
-//!   direct --the bucket pays--> bucket --the rate falls, or a comparison is due--> direct --the rate is no higher--> bucket
+//!   direct --the bucket pays--> bucket --the rate moves, or a comparison is due--> direct --the rate is no higher--> bucket
 //! ```
 //! A period ends with the arrival of a batch. The first period after a switch is shorter and is not compared, because
-//! the number of batches in flight changes in it.
+//! the number of batches in flight changes in it. The rate of an uneven producer must differ by more than its own noise.
 
 use std::time::Duration;
 
 use host::Instant;
 
 const RATE_KEPT_MIN: f64 = 0.8;
-/// Below this, a trial ends after its first period.
-const FIRST_RATE_KEPT_MIN: f64 = 0.25;
+/// A trial ends after its first period if the rate is below this part of the usual limit.
+const FIRST_PERIOD_FACTOR: f64 = 0.3;
+/// A smaller difference between two rates, in standard deviations, may be chance.
+const DEVIATIONS: f64 = 6.0;
+/// The limit for the most uneven producers.
+const UNEVEN_RATE_KEPT_MIN: f64 = 0.4;
+const SLOT: Duration = Duration::from_millis(250);
 const PERIOD: Duration = Duration::from_secs(2);
 /// A trial takes less than a fifth of what even a short-lived connection sends.
 const FIRST_TRIAL_AFTER: Duration = Duration::from_secs(5);
@@ -48,29 +53,58 @@ impl RateMeter {
     }
 }
 
+/// How the bytes of a period are spread over its slots.
+#[derive(Default)]
+struct Spread {
+    slot: u128,
+    slot_bytes: f64,
+    bytes: f64,
+    squares: f64,
+    /// A batch has arrived in a later slot than its predecessor, which still waited.
+    has_overlap: bool,
+}
+
+impl Spread {
+    fn add(&mut self, elapsed: Duration, bytes: f64, has_queued: bool) {
+        let slot = elapsed.as_millis() / SLOT.as_millis();
+        if slot != self.slot {
+            (self.slot, self.slot_bytes) = (slot, 0.0);
+            self.has_overlap |= has_queued;
+        }
+        self.squares += bytes * (2.0 * self.slot_bytes + bytes);
+        (self.slot_bytes, self.bytes) = (self.slot_bytes + bytes, self.bytes + bytes);
+    }
+
+    /// An estimate of the relative variance of the period's rate.
+    fn variance(&self, elapsed: Duration) -> f64 {
+        (self.squares / self.bytes.powi(2).max(1.0) - 1.0 / elapsed.div_duration_f64(SLOT).floor()).max(0.0)
+    }
+}
+
 #[derive(Clone, Copy)]
 enum Phase {
     /// Direct, until the bucket pays.
-    Waiting {
-        until: Instant,
-    },
+    Waiting { until: Instant },
     Bucket {
         direct_rate: f64,
+        /// A moving average.
+        bucket_rate: Option<f64>,
         until: Instant,
     },
     /// Direct, to learn whether the bucket or the producer has limited the rate.
-    Comparing {
-        bucket_rate: f64,
-    },
+    Comparing { bucket_rate: f64 },
     /// Direct, because the bucket has limited the rate.
-    Slowed {
-        until: Instant,
-    },
+    Slowed { until: Instant },
 }
 
 pub(super) struct Policy {
     phase: Phase,
     meter: RateMeter,
+    spread: Spread,
+    /// A moving average over the direct periods.
+    variance: Option<f64>,
+    /// The producer has waited for each response in its last period in the bucket.
+    is_synchronous: bool,
     has_switched: bool,
     retry_wait: Duration,
 }
@@ -80,6 +114,9 @@ impl Policy {
         Policy {
             phase: Phase::Waiting { until: now + FIRST_TRIAL_AFTER },
             meter: RateMeter { since: now, ..RateMeter::default() },
+            spread: Spread::default(),
+            variance: None,
+            is_synchronous: false,
             has_switched: false,
             retry_wait: RETRY_WAIT_MIN,
         }
@@ -98,26 +135,56 @@ impl Policy {
     }
 
     /// Counts a batch. The bucket delays a batch by at most `delay_max`, and `pays` at the broker's current rate or not.
-    pub(super) fn observe(&mut self, now: Instant, bytes: usize, delay_max: Duration, pays: bool) {
+    /// `has_queued`: an earlier batch of the connection still waits.
+    pub(super) fn observe(
+        &mut self,
+        now: Instant,
+        (bytes, has_queued): (usize, bool),
+        delay_max: Duration,
+        pays: bool,
+    ) {
         let period = if self.has_switched { delay_max } else { PERIOD.max(2 * delay_max) };
+        let elapsed = now.saturating_since(self.meter.since);
         if let Some(rate) = self.meter.end_period(now, period) {
-            let used_bucket = self.uses_bucket();
+            let (used_bucket, spread) = (self.uses_bucket(), std::mem::take(&mut self.spread));
+            if used_bucket {
+                self.is_synchronous = !self.has_switched && !spread.has_overlap;
+            } else if !self.has_switched {
+                let variance = spread.variance(elapsed);
+                self.variance = Some(self.variance.map_or(variance, |old| (2.0 * old + variance) / 3.0));
+            }
             self.phase = self.next_phase(now, rate, pays);
             self.has_switched = used_bucket != self.uses_bucket();
         }
         self.meter.bytes += bytes;
+        self.spread.add(now.saturating_since(self.meter.since), bytes as f64, has_queued);
+    }
+
+    /// The lowest ratio of two rates that counts as no change.
+    fn kept_min(&self) -> f64 {
+        let deviation = self.variance.filter(|_| !self.is_synchronous).unwrap_or(0.0).sqrt();
+        (1.0 / (1.0 + DEVIATIONS * deviation)).clamp(UNEVEN_RATE_KEPT_MIN, RATE_KEPT_MIN)
     }
 
     fn next_phase(&mut self, now: Instant, rate: f64, pays: bool) -> Phase {
-        let kept_min = if self.has_switched { FIRST_RATE_KEPT_MIN } else { RATE_KEPT_MIN };
-        let bucket = Phase::Bucket { direct_rate: rate, until: now + COMPARISON_INTERVAL };
+        let kept_min = self.kept_min();
+        let bucket = Phase::Bucket { direct_rate: rate, bucket_rate: None, until: now + COMPARISON_INTERVAL };
         match self.phase {
-            Phase::Bucket { direct_rate, .. } if rate < kept_min * direct_rate => {
+            Phase::Bucket { direct_rate, .. } if rate < FIRST_PERIOD_FACTOR * kept_min * direct_rate => {
                 Phase::Comparing { bucket_rate: rate }
             }
             phase if self.has_switched => phase,
-            Phase::Bucket { until, .. } if now >= until || !pays => Phase::Comparing { bucket_rate: rate },
-            Phase::Comparing { bucket_rate } if bucket_rate < RATE_KEPT_MIN * rate => {
+            Phase::Bucket { direct_rate, bucket_rate, until } => {
+                let earlier = bucket_rate.filter(|_| !self.is_synchronous);
+                let mean = earlier.map_or(rate, |earlier| (3.0 * earlier + rate) / 4.0);
+                // A producer that has become faster may now be at the limit of its requests in flight.
+                if mean.min(direct_rate) < kept_min * mean.max(direct_rate) || now >= until || !pays {
+                    Phase::Comparing { bucket_rate: mean.max(rate) }
+                } else {
+                    Phase::Bucket { direct_rate, bucket_rate: Some(mean), until }
+                }
+            }
+            Phase::Comparing { bucket_rate } if bucket_rate < kept_min * rate => {
                 let until = now + self.retry_wait;
                 self.retry_wait = (2 * self.retry_wait).min(RETRY_WAIT_MAX);
                 Phase::Slowed { until }
@@ -142,7 +209,12 @@ mod tests {
         let mut policy = Policy::new(Instant::default());
         let ticks = (0..100_000).map(|tick| {
             let now = Instant::from_start(Duration::from_millis(10 * tick));
-            policy.observe(now, bytes(tick / 100, policy.uses_bucket()), Duration::from_millis(750), pays);
+            policy.observe(
+                now,
+                (bytes(tick / 100, policy.uses_bucket()), true),
+                Duration::from_millis(750),
+                pays,
+            );
             policy.uses_bucket()
         });
         ticks.collect::<Vec<_>>().into_iter().step_by(100).collect()
@@ -171,5 +243,39 @@ mod tests {
     fn a_producer_that_outgrows_the_bucket_leaves_it() {
         let seconds = run(true, |second, uses_bucket| if second < 50 || uses_bucket { 100 } else { 200 });
         assert!(seconds[40] && percent(&seconds[130..]) <= 2);
+    }
+
+    /// Sends a batch after each `gap_ms(second, uses_bucket)` until `end_s`. Returns for each whether it used the bucket.
+    fn run_gaps(end_s: u64, overlaps: bool, mut gap_ms: impl FnMut(u64, bool) -> u64) -> Vec<bool> {
+        let (mut policy, mut ms, mut batches) = (Policy::new(Instant::default()), 0, Vec::new());
+        while ms < end_s * 1000 {
+            let now = Instant::from_start(Duration::from_millis(ms));
+            policy.observe(now, (100, overlaps), Duration::from_millis(750), true);
+            batches.push(policy.uses_bucket());
+            ms += gap_ms(ms / 1000, policy.uses_bucket());
+        }
+        batches
+    }
+
+    #[test]
+    fn a_synchronous_producer_leaves_the_bucket_when_it_has_more_to_send() {
+        let batches = run_gaps(30, false, |second, uses_bucket| match (second, uses_bucket) {
+            (..20, _) => 1000,
+            (_, true) => 350,
+            (_, false) => 5,
+        });
+        assert!(batches[19] && !batches[32..].contains(&true));
+    }
+
+    #[test]
+    fn chance_does_not_keep_an_uneven_producer_out_of_the_bucket() {
+        let world = host::sim::World::new(1);
+        let gap_ms =
+            |mean_ms: f64| (-mean_ms * ((world.random() % 10_000 + 1) as f64 / 10_000.0).ln()) as u64;
+        for mean_ms in [20.0, 50.0, 100.0] {
+            assert!(percent(&run_gaps(10_000, true, |_, _| gap_ms(mean_ms))) >= 95, "{mean_ms}");
+            let slowed = |_, uses_bucket| gap_ms(if uses_bucket { 4.0 * mean_ms } else { mean_ms });
+            assert!(percent(&run_gaps(10_000, true, slowed)) <= 5, "{mean_ms}");
+        }
     }
 }

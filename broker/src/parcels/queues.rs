@@ -1,6 +1,6 @@
 //! The batches that wait at their entry, in one queue for each connection and partition.
 //!
-//! **Invariant:** a queue has at most one append call in flight. If the producer will retry a batch, the later ones fail
+//! **Invariant:** the leader appends the runs of a queue in order. If the producer will retry a batch, the later ones fail
 //! too. They could otherwise overtake it, because a producer that the leader does not know may start at any sequence.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use host::Instant;
+use host::{Entropy, Instant};
 use protocol::batch::BatchHeader;
 use protocol::ids::PartitionId;
 use protocol::messages::envelope_request::CarriedBatch;
@@ -24,6 +24,8 @@ use crate::settings::broken::Broken;
 
 /// How long batches may arrive that the producer sent before it learned of a failure.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(2);
+/// The overlapping calls of one queue. An idempotent producer has at most as many requests in flight.
+const CALLS_MAX: usize = 5;
 
 /// Each listener numbers its own connections.
 pub(super) type ConnectionKey = (u64, Str);
@@ -80,28 +82,45 @@ pub(super) struct Queued {
     pub(super) conditions: CarriedBatch,
     pub(super) transaction: Option<Transaction>,
     pub(super) producer: Producer,
-    /// The leader has lost its download.
+    /// The leader has returned the batch, for example because it has lost its download.
     pub(super) is_resent: bool,
 }
 
 /// Consecutive batches of one queue and one transaction. It is not empty.
-pub(super) type Run = Vec<Queued>;
+pub(super) struct Run {
+    pub(super) batches: Vec<Queued>,
+    /// As in `CarriedRun`. Only direct batches have them, because the others have already waited much longer than a call.
+    pub(super) id: i64,
+    pub(super) follows: i64,
+    number: u64,
+}
 
 #[derive(Default)]
 struct Queue {
     batches: VecDeque<Queued>,
-    is_calling: bool,
+    calls: usize,
+    last_id: i64,
+    last_number: u64,
+    /// The runs that have failed or must be sent again, by number. They wait until all calls have ended.
+    returned: BTreeMap<u64, (Vec<Queued>, Vec<AppendResult>)>,
     /// The batch of an idempotent producer whose retry must come next, and when it failed.
     failed: Option<(BatchHeader, Instant)>,
 }
 
 impl Queue {
     fn is_unused(&self) -> bool {
-        self.batches.is_empty() && !self.is_calling && self.failed.is_none()
+        self.batches.is_empty() && self.calls == 0 && self.failed.is_none()
     }
 
-    fn take_run(&mut self) -> Run {
-        let (mut run, mut bytes) = (Run::new(), 0);
+    fn take_run(&mut self, entropy: &Entropy) -> Option<Run> {
+        let first = self.batches.front()?;
+        let is_direct = first.contents.delivered.get()?.is_none() && !first.is_resent;
+        let may_overlap =
+            is_direct && self.last_id != 0 && self.calls < CALLS_MAX && self.returned.is_empty();
+        if self.calls > 0 && !may_overlap {
+            return None;
+        }
+        let (mut run, mut bytes) = (Vec::<Queued>::new(), 0);
         while bytes < CALL_BYTES {
             let is_next = |it: &mut Queued| {
                 it.contents.delivered.get().is_some()
@@ -111,9 +130,32 @@ impl Queue {
             bytes += next.contents.bytes.len();
             run.push(next);
         }
-        self.is_calling = !run.is_empty();
-        run
+        let follows = if self.calls > 0 { self.last_id } else { 0 };
+        self.last_id = if is_direct { entropy.u64() as i64 } else { 0 };
+        (self.calls, self.last_number) = (self.calls + 1, self.last_number + 1);
+        Some(Run { batches: run, id: self.last_id, follows, number: self.last_number })
     }
+
+    /// Responds to the returned runs, or queues them again. After a failure, returns the first batch that needs a retry.
+    fn settle(&mut self) -> Option<BatchHeader> {
+        let (mut first, mut has_failed, mut resent) = (None, false, VecDeque::new());
+        for (batches, results) in std::mem::take(&mut self.returned).into_values() {
+            let failed_at = results.iter().position(fails_later_batches);
+            first.get_or_insert(batches[failed_at.unwrap_or(0)].contents.batch.header);
+            has_failed |= failed_at.is_some();
+            if results.is_empty() {
+                resent.extend(batches.into_iter().map(|queued| Queued { is_resent: true, ..queued }));
+            } else {
+                respond(batches, results);
+            }
+        }
+        resent.into_iter().rev().for_each(|queued| self.batches.push_front(queued));
+        first.filter(|_| has_failed)
+    }
+}
+
+fn respond(batches: Vec<Queued>, results: Vec<AppendResult>) {
+    batches.into_iter().zip(results).for_each(|(queued, result)| queued.producer.respond(result));
 }
 
 pub(super) struct Queues {
@@ -155,50 +197,34 @@ impl Queues {
         self.changed.insert(contents.queue.clone());
     }
 
-    /// The caller must pass each run to `finish` or `resend`.
-    pub(super) fn take_ready(&mut self) -> Vec<Run> {
+    /// The caller must pass each run to `finish`.
+    pub(super) fn take_ready(&mut self, entropy: &Entropy) -> Vec<Run> {
         let mut runs = Vec::new();
         for key in std::mem::take(&mut self.changed) {
-            let Some(queue) = self.by_key.get_mut(&key).filter(|queue| !queue.is_calling) else { continue };
+            let Some(queue) = self.by_key.get_mut(&key) else { continue };
             if self.broken.appends_in_upload_order {
                 queue.batches.make_contiguous().sort_by_key(|it| it.contents.delivered.get().is_none());
             }
-            runs.extend(Some(queue.take_run()).filter(|run| !run.is_empty()));
+            runs.extend(queue.take_run(entropy));
         }
         runs
     }
 
-    fn end_call(&mut self, key: &QueueKey) -> &mut Queue {
+    /// `results` has one for each batch of the run. It is empty if the leader has appended nothing, and needs the run again.
+    pub(super) fn finish(&mut self, run: Run, results: Vec<AppendResult>, now: Instant) {
+        let key = run.batches[0].contents.queue.clone();
         self.changed.insert(key.clone());
-        let queue = self.by_key.get_mut(key).expect("a queue remains during its call");
-        queue.is_calling = false;
-        queue
-    }
-
-    /// Returns a run of which the leader has appended nothing.
-    pub(super) fn resend(&mut self, run: Run) {
-        let queue = self.end_call(&run[0].contents.queue);
-        for queued in run.into_iter().rev() {
-            queue.batches.push_front(Queued { is_resent: true, ..queued });
+        let queue = self.by_key.get_mut(&key).expect("a queue remains during its calls");
+        queue.calls -= 1;
+        if results.is_empty() || results.iter().any(fails_later_batches) {
+            queue.returned.insert(run.number, (run.batches, results));
+        } else {
+            respond(run.batches, results);
         }
-    }
-
-    /// Takes one result for each batch of the run.
-    pub(super) fn finish(
-        &mut self,
-        run: Run,
-        results: &mut impl Iterator<Item = AppendResult>,
-        now: Instant,
-    ) {
-        let (key, mut failed) = (run[0].contents.queue.clone(), None);
-        for (queued, result) in run.into_iter().zip(results) {
-            if fails_later_batches(&result) && !self.broken.continues_after_failed_call {
-                failed.get_or_insert(queued.contents.batch.header);
-            }
-            queued.producer.respond(result);
+        if queue.calls > 0 {
+            return;
         }
-        let queue = self.end_call(&key);
-        if let Some(header) = failed {
+        if let Some(header) = queue.settle().filter(|_| !self.broken.continues_after_failed_call) {
             queue.batches.drain(..).for_each(|later| later.producer.respond(after_failure()));
             self.note_failure(key, &header, now);
         } else if queue.is_unused() {

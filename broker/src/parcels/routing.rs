@@ -72,6 +72,10 @@ impl Parcels {
         let is_forced = via == Via::Bucket;
         let mut guard = self.state_at(image);
         let (settings, state) = (guard.settings, &mut *guard);
+        if self.bucket.is_none() && is_forced && !receivers.is_empty() {
+            self.metrics.fallback_bytes.inc_by(bytes as u64);
+            return Route::Direct;
+        }
         if self.bucket.is_none()
             || receivers.is_empty()
             || state.is_stopping
@@ -92,7 +96,7 @@ impl Parcels {
                 self.changed.notify_one();
                 Policy::new(now)
             });
-            policy.observe(now, bytes, delay_max, pays);
+            policy.observe(now, (bytes, Parcels::are_queued(cx)), delay_max, pays);
             (policy.uses_bucket(), policy.is_slowed())
         };
         if is_slowed {

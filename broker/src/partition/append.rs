@@ -206,8 +206,19 @@ impl Partition {
 
     /// Waits until the record at `last_offset`, appended under `leader_epoch`, is committed.
     pub fn committed(&self, last_offset: Offset, leader_epoch: i32) -> CommitWait {
+        self.committed_if(last_offset, |state| state.membership.leads_in(leader_epoch))
+    }
+
+    /// Like `committed`, but also in a later epoch of the same leader.
+    pub fn committed_for_producer(&self, last_offset: Offset, leader_epoch: i32) -> CommitWait {
+        self.committed_if(last_offset, |state| {
+            state.membership.role == super::Role::Leader && state.membership.has_leader_of(leader_epoch)
+        })
+    }
+
+    fn committed_if(&self, last_offset: Offset, leads: impl FnOnce(&super::State) -> bool) -> CommitWait {
         let mut state = self.state();
-        if !state.membership.leads_in(leader_epoch) {
+        if !leads(&state) {
             // Another leader may have replaced the record at this offset in the meantime.
             return CommitWait::Ready(Commit::Lost);
         }

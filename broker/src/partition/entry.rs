@@ -1,7 +1,8 @@
 //! Waits on any in-sync replica for the commit of a batch that the leader has appended for it.
 //!
 //! **Invariant:** a high watermark of another leader epoch proves nothing by itself, because another record may have
-//! replaced the batch. The log must then have the epoch of the append at that offset.
+//! replaced the batch. The log must then have the epoch of the append at that offset. The same holds outside of
+//! the ISR, which a stopping broker leaves before it has responded to its producers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +14,24 @@ use super::waiters::Commit;
 use super::{Partition, Role};
 
 /// If a new leader lacks the batch, the high watermark of an idle partition never passes its offset.
-const WAIT_IN_LATER_EPOCH_MAX: Duration = Duration::from_secs(1);
+const UNCERTAIN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 enum Progress {
     Ended(Commit),
-    PassedInLaterEpoch,
-    /// No receiver means that this replica does not know the epoch of the append yet.
-    Waiting((Role, i32), Option<oneshot::Receiver<Commit>>),
+    PassedUnverified,
+    /// This replica does not know the epoch of the append yet.
+    Behind((Role, i32)),
+    Waiting((Role, i32), oneshot::Receiver<Commit>),
+    /// Under another leader, or outside of the ISR.
+    Uncertain(oneshot::Receiver<Commit>),
 }
 
 impl Partition {
+    pub(crate) fn is_former_entry(&self) -> bool {
+        let state = self.state();
+        state.membership.is_former_entry && state.membership.role == Role::Follower
+    }
+
     /// Cancellation is safe: it changes nothing.
     pub(crate) async fn committed_at_entry(
         self: &Arc<Self>,
@@ -30,21 +39,18 @@ impl Partition {
         leader_epoch: i32,
     ) -> Commit {
         loop {
-            let (role, passed) = match self.commit_progress(last_offset, leader_epoch) {
+            match self.commit_progress(last_offset, leader_epoch) {
                 Progress::Ended(commit) => return commit,
-                Progress::PassedInLaterEpoch => break,
-                Progress::Waiting(role, passed) => (role, passed),
-            };
-            match passed {
-                None => self.leaves(role).await,
-                Some(passed) if role.1 == leader_epoch => tokio::select! {
+                Progress::PassedUnverified => break,
+                Progress::Behind(role) => self.leaves(role).await,
+                Progress::Waiting(role, passed) => tokio::select! {
                     biased;
                     _ = passed => {}
                     () = self.leaves(role) => {}
                 },
-                Some(passed) => {
+                Progress::Uncertain(passed) => {
                     let clock = self.state().context.clock.clone();
-                    if clock.timeout(WAIT_IN_LATER_EPOCH_MAX, passed).await.is_err() {
+                    if clock.timeout(UNCERTAIN_WAIT_MAX, passed).await.is_err() {
                         return Commit::Lost;
                     }
                 }
@@ -62,16 +68,21 @@ impl Partition {
         let mut state = self.state();
         let (role, epoch) = (state.membership.role, state.membership.leader_epoch);
         let is_in_sync = state.membership.isr.contains(&state.membership.node_id);
-        if role == Role::None || (epoch >= leader_epoch && !is_in_sync) {
+        if role == Role::None {
             Progress::Ended(Commit::Lost)
         } else if epoch < leader_epoch {
-            Progress::Waiting((role, epoch), None)
+            Progress::Behind((role, epoch))
         } else if last_offset >= state.offsets.high_watermark {
-            Progress::Waiting((role, epoch), Some(state.waiters.wait_for_commit(last_offset)))
-        } else if epoch == leader_epoch || state.context.broken.acknowledges_in_any_epoch {
+            let passed = state.waiters.wait_for_commit(last_offset);
+            if is_in_sync && state.membership.has_leader_of(leader_epoch) {
+                Progress::Waiting((role, epoch), passed)
+            } else {
+                Progress::Uncertain(passed)
+            }
+        } else if (is_in_sync && epoch == leader_epoch) || state.context.broken.acknowledges_in_any_epoch {
             Progress::Ended(Commit::Reached)
         } else {
-            Progress::PassedInLaterEpoch
+            Progress::PassedUnverified
         }
     }
 }

@@ -63,6 +63,8 @@ pub struct Position {
     pub must_flush: bool,
     /// The last high watermark that the leader has reported, if clients of this replica wait for the next one.
     pub high_watermark: Option<Offset>,
+    /// Producers that depend on a low latency may write through a follower: the topic has the mode `auto`.
+    pub is_urgent: bool,
 }
 
 /// The leader's response to a fetch.
@@ -115,7 +117,16 @@ impl Partition {
         let last_epoch = if state.context.broken.never_truncates { -1 } else { state.last_record_epoch };
         let awaits_checkpoint = log_start < state.offsets.log_start;
         let high_watermark = state.has_clients().then_some(state.replication.leader_high_watermark);
-        Some(Position { offset, last_epoch, log_start, awaits_checkpoint, must_flush, high_watermark })
+        let is_urgent = state.settings().is_some_and(|settings| settings.via == Via::Auto);
+        Some(Position {
+            offset,
+            last_epoch,
+            log_start,
+            awaits_checkpoint,
+            must_flush,
+            high_watermark,
+            is_urgent,
+        })
     }
 
     /// Whether this replica lacks committed records, or does not know the leader's high watermark yet.

@@ -34,6 +34,10 @@ pub(super) struct Membership {
     pub(super) role: Role,
     is_retired: bool,
     pub(super) leader_epoch: i32,
+    /// The leader, and the epoch since which it has led without interruption.
+    leader: (i32, i32),
+    /// The topic has stopped using the bucket under this leader, so clients may still take this replica for it.
+    pub(super) is_former_entry: bool,
     pub(super) partition_epoch: i32,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
@@ -44,6 +48,20 @@ pub(super) struct Membership {
 }
 
 impl Membership {
+    /// Whether the leader of that epoch still leads. A new entry raises the epoch without an election.
+    pub(super) fn has_leader_of(&self, leader_epoch: i32) -> bool {
+        (self.leader.1..=self.leader_epoch).contains(&leader_epoch)
+    }
+
+    fn set_leader(&mut self, id: i32, epoch: i32) {
+        self.is_former_entry &= id == self.leader.0;
+        let is_next = (self.leader_epoch..=self.leader_epoch.saturating_add(1)).contains(&epoch);
+        if id != self.leader.0 || !is_next {
+            self.leader = (id, epoch);
+        }
+        self.leader_epoch = epoch;
+    }
+
     /// The state before any metadata is applied.
     pub(super) fn new() -> Membership {
         Membership {
@@ -51,6 +69,8 @@ impl Membership {
             role: Role::None,
             is_retired: false,
             leader_epoch: -1,
+            leader: (-1, -1),
+            is_former_entry: false,
             partition_epoch: -1,
             replicas: Vec::new(),
             isr: Vec::new(),
@@ -167,7 +187,7 @@ impl Partition {
             state.membership.isr.iter().copied().filter(|member| !registered.isr.contains(member)).collect();
         state.membership.node_id = registration.node_id;
         state.membership.partition_epoch = registered.partition_epoch;
-        state.membership.leader_epoch = registered.leader_epoch;
+        state.membership.set_leader(registered.leader, registered.leader_epoch);
         state.membership.replicas.clone_from(&registered.replicas);
         state.membership.isr.clone_from(&registered.isr);
         self.set_role(&mut state, if is_leader { Role::Leader } else { Role::Follower });

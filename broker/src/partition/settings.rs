@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use metadata::Image;
+use metadata::zones::Via;
 use protocol::config::Configs;
 
 use super::{Partition, State};
@@ -65,6 +66,9 @@ impl Partition {
             }
         }
         let values = Arc::clone(&new.values);
+        if values.via == Via::Network && state.settings().is_some_and(|old| old.via != Via::Network) {
+            state.membership.is_former_entry = true;
+        }
         state.settings = Some(new);
         state.replication.min_insync_replicas = values.min_insync_replicas;
         state.durability.counts_flushed = values.flush_on_acknowledge;

@@ -6,7 +6,8 @@
 //!                             leads, or is gone ----------> out of its fetcher
 //! ```
 //!
-//! Each leader has `num.replica.fetchers` fetchers, and a partition always maps to the same one.
+//! Each leader has `num.replica.fetchers` fetchers, and a partition keeps its fetcher for a leader epoch. Topics that
+//! replicate through the bucket have as many fetchers of their own, so that their bursts do not delay other topics.
 //!
 //! **Invariant:** a partition belongs to at most one fetcher, under the latest leader epoch of its role. The disk job
 //! that appends a response detects an outdated epoch.
@@ -25,6 +26,8 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use host::{Host, Instant, Mutex, Task};
+use metadata::Image;
+use metadata::zones::{VIA, Via};
 use protocol::Str;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
@@ -63,8 +66,8 @@ pub struct Leader {
     pub epoch: i32,
 }
 
-/// A leader's broker id, and the number of one of its fetchers.
-type Key = (i32, u32);
+/// A leader's broker id, the number of one of its fetchers, and whether its topics use the bucket.
+type Key = (i32, u32, bool);
 
 struct FetcherTask {
     fetcher: Arc<Fetcher>,
@@ -74,7 +77,8 @@ struct FetcherTask {
 #[derive(Default)]
 struct Fetchers {
     running: BTreeMap<Key, FetcherTask>,
-    assigned: BTreeMap<PartitionId, Key>,
+    /// With the leader epoch.
+    assigned: BTreeMap<PartitionId, (Key, i32)>,
     is_stopped: bool,
 }
 
@@ -114,14 +118,23 @@ impl ReplicaFetchers {
     }
 
     /// Sets the leader that each partition follows. None stops its fetches.
-    pub fn follow(&self, partitions: Vec<(Arc<Partition>, Option<Leader>)>) {
+    pub fn follow(&self, image: &Image, partitions: Vec<(Arc<Partition>, Option<Leader>)>) {
         let mut fetchers = self.lock();
         if fetchers.is_stopped {
             return;
         }
+        let via_of_file = Via::parse(&self.context.server.string(VIA));
         for (partition, leader) in partitions {
-            let key = leader.map(|leader| (leader.id, self.number(partition.id)));
-            let former = fetchers.assigned.get(&partition.id).copied();
+            let assigned = fetchers.assigned.get(&partition.id).copied();
+            let key = leader.map(|leader| match assigned {
+                // A late response to the former fetcher could truncate records that the new one has acknowledged.
+                Some((key, epoch)) if (key.0, epoch) == (leader.id, leader.epoch) => key,
+                _ => {
+                    let uses_bucket = Via::of(image, &partition.topic, via_of_file) != Via::Network;
+                    (leader.id, self.number(partition.id), uses_bucket)
+                }
+            });
+            let former = assigned.map(|(key, _)| key);
             if former != key
                 && let Some(former) = former
             {
@@ -147,8 +160,8 @@ impl ReplicaFetchers {
         });
         let id = partition.id;
         running.fetcher.add(partition, leader_epoch);
-        let former = fetchers.assigned.insert(id, key);
-        assert!(former.is_none_or(|former| former == key), "a partition belongs to at most one fetcher");
+        let former = fetchers.assigned.insert(id, (key, leader_epoch));
+        assert!(former.is_none_or(|former| former.0 == key), "a partition belongs to at most one fetcher");
     }
 
     fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {

@@ -219,7 +219,7 @@ impl Replicas {
             self.report_lost_logs();
             self.correct_checkpoints().await;
         }
-        self.fetchers.follow(following);
+        self.fetchers.follow(image, following);
         self.follow_brokers(image, changes).await;
     }
 

@@ -2,6 +2,8 @@
 //!
 //! `make steering` runs 50 restarts, and adds Java and librdkafka 2.4.
 
+mod features;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
@@ -173,6 +175,8 @@ fn commands_stay_in_their_zone_until_a_share_consumer_ends_the_steering() {
     runtimes::run(tests::command::weir_command(&cli.0, &format!("produce {topic}")), b"job\n");
     assert_eq!(cli.run(&format!("consume {topic} --from earliest --exit-at-end")).out(), "job\n");
     assert_eq!(crossings(&nodes, &topic), 0.0);
+    // The cluster has no store, and the alert must show that.
+    assert!(nodes[0].sample("weir_replication_bytes_total{path=\"fallback\"}") > Some(0.0));
 
     let mut consumers = ClientProcess::share_consumers("franz-go", &cli.0);
     assert_eq!(consumers.run(&format!("join a {topic}; poll a")), "job:1");

@@ -200,3 +200,29 @@ fn the_log_has_the_reasons_of_rejections_at_a_limited_rate() {
         |line: &&str| ["noisy", "client_id", "expected string"].iter().all(|it| line.contains(it));
     assert_eq!(node.log().lines().filter(is_complete).count(), 3, "{}", node.log());
 }
+
+#[test]
+fn each_replica_validates_the_batches_that_it_sends_through_the_bucket() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("weir.replication.bucket.url=file://{}", store.path().display());
+    let timeout = "weir.replication.bucket.timeout.ms=10000";
+    let mut nodes = Node::unstarted(3, &[CLUSTER_ID, url.as_str(), timeout]);
+    let api = Api::add_to(&mut nodes[0]);
+    Node::launch_all(&mut nodes);
+    api.wait_until_ready();
+    let id = api.register("t-value", "AVRO", &user(0));
+    nodes[0].create_replicated("t", &["-c", IDS, "-c", PAYLOADS, "-c", "weir.replication.via=bucket"]);
+    for node in &nodes {
+        node.wait_for_leader("t", "three in sync", |(_, isr)| isr == 3);
+        let valid = [framed(id, b"\x02")];
+        WAIT.until_value(
+            "the node knows the schema",
+            || produce(node, "t", &valid),
+            |it| *it == Outcome::Written,
+        );
+        for invalid in [framed(id + 1, b"\x02"), framed(id, b"\xff")] {
+            assert!(matches!(produce(node, "t", &[valid[0].clone(), invalid]), Outcome::Invalid(1, _)));
+        }
+        assert!(node.sample("weir_replication_bytes_total{path=\"bucket\"}") > Some(0.0));
+    }
+}

@@ -156,6 +156,8 @@ pub(super) struct Session {
     pub(super) full_read: Option<(ReadTerms, Instant)>,
     /// Dropping this ends the wait of the newest fetch.
     pub(super) waiting: Option<oneshot::Sender<()>>,
+    /// Completes when the newest queued fetch has ended.
+    pub(super) last_queued: Option<oneshot::Receiver<()>>,
     next_place: u64,
     bytes: usize,
 }
@@ -172,6 +174,7 @@ impl Session {
             idle: Parked::new(0),
             full_read: None,
             waiting: None,
+            last_queued: None,
             next_place: 0,
             bytes: 0,
         }

@@ -79,6 +79,9 @@ fn find(broker: &Broker, run: &CarriedRun) -> Option<Arc<Partition>> {
 }
 
 async fn append_all(broker: Arc<Broker>, request: EnvelopeRequest, batches: Vec<Batch>) -> Vec<AppendResult> {
+    if !broker.parcels.run_order.may_append(broker.host.clock(), &request.runs).await {
+        return Vec::new();
+    }
     let mut batches = batches.into_iter();
     let mut runs: Vec<(Option<Target>, Vec<Batch>)> = Vec::new();
     for run in &request.runs {
@@ -106,6 +109,7 @@ async fn append_run(
     batches: Vec<Batch>,
 ) -> Vec<AppendResult> {
     let Some(target) = target else {
+        broker.parcels.run_order.end(run, false);
         return vec![failure(ErrorCode::NotLeaderOrFollower, ""); batches.len()];
     };
     let (mut results, mut flushes) = (Vec::new(), Vec::new());
@@ -117,6 +121,7 @@ async fn append_run(
         flushes.extend(flush.map(|flush| (results.len(), flush)));
         results.push(result);
     }
+    broker.parcels.run_order.end(run, !results.iter().any(fails_later_batches));
     for (at, flush) in flushes {
         if let Err(error) = flush.run().await {
             results[at] = result_of(failed(broker, &target.partition, &AppendError::Flush(error)));

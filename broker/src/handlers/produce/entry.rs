@@ -25,6 +25,15 @@ impl Produce<'_> {
         settings.via == Via::Network && !Parcels::are_queued(self.cx)
     }
 
+    /// A producer with `acks=0` would lose the batches that a former entry rejects. It moves at its next metadata refresh.
+    #[inline]
+    fn is_left_behind(&self, target: &Target) -> bool {
+        self.acks == 0
+            && self.broker.parcels.was_used()
+            && self.image.features.has_weir_formats_3()
+            && target.partition.is_former_entry()
+    }
+
     /// Whether a transactional batch goes to the queue, so that the leader verifies it later.
     pub(super) fn defers_verification(&self, partition: &Partition) -> bool {
         let (parcels, config) = (&self.broker.parcels, &self.broker.config);
@@ -38,7 +47,7 @@ impl Produce<'_> {
     pub(super) fn route(&self, target: &Target, settings: &TopicSettings, bytes: usize) -> Option<Route> {
         match target.verifier {
             Verifier::ThisRequest => None,
-            Verifier::None if self.is_ordinary(settings) => None,
+            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target) => None,
             Verifier::None | Verifier::AppendCall { .. } => self.route_at_entry(target, settings, bytes),
         }
     }
@@ -59,8 +68,10 @@ impl Produce<'_> {
                 return Some(route);
             }
         }
-        (matches!(target.verifier, Verifier::AppendCall { .. }) || parcels.has_queue(self.cx, id))
-            .then_some(Route::Direct)
+        (matches!(target.verifier, Verifier::AppendCall { .. })
+            || parcels.has_queue(self.cx, id)
+            || self.is_left_behind(target))
+        .then_some(Route::Direct)
     }
 
     /// Returns a placeholder, which `wait_for_commits` replaces.

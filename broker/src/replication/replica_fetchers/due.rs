@@ -23,6 +23,7 @@ pub(super) struct DueList {
     pub(super) next_due: Option<Instant>,
     /// No partition is delayed or has failed.
     pub(super) is_steady: bool,
+    pub(super) is_urgent: bool,
     /// The version of the fetcher's partitions and the end offset of the metadata when the list was built.
     basis: (u64, i64),
     expires: Instant,
@@ -49,6 +50,7 @@ impl DueList {
         // This must follow the loop, which delays throttled partitions.
         self.next_due = fetcher.next_due(now);
         self.is_steady = self.next_due.is_none() && self.items.iter().all(|item| item.followed.failures == 0);
+        self.is_urgent = self.items.iter().any(|item| item.position.is_urgent);
         self.expires = self.next_due.map_or(now + age_max, |next| next.min(now + age_max));
         (self.basis, self.changed) = (basis, None);
     }

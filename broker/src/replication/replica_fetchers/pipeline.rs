@@ -6,6 +6,9 @@
 //!   fetch 2: has 10, one in flight   -->  records 14 to 15: the leader's session knows what it has sent
 //!   fetch 3: has 14, one in flight   -->  acknowledges 14, and waits for records or for the next fetch
 //! ```
+//! The producers of an entry wait for two responses: the records, and the high watermark. So while a topic in the mode
+//! `auto` gets records, the follower keeps spare fetches queued at the leader (`handlers/fetch/queued.rs`).
+//!
 //! **Invariant:** a fetch acknowledges only what the follower has stored. Responses are applied in order, to the
 //! partitions and leader epochs of their request. Only a fetch that overlaps with no other can cause a truncation.
 
@@ -47,6 +50,10 @@ pub(super) struct Pipeline {
     round_trip: Option<Duration>,
     /// The connections that were given up since the last response.
     abandoned: u32,
+    /// The fetches in flight are queued at the leader.
+    is_queued: bool,
+    /// Records have arrived since the last empty response.
+    wants_spares: bool,
 }
 
 struct SentFetch {
@@ -70,6 +77,8 @@ impl Pipeline {
             next_at: None,
             round_trip: None,
             abandoned: 0,
+            is_queued: false,
+            wants_spares: false,
         }
     }
 
@@ -114,11 +123,14 @@ impl Pipeline {
         }
         if let Some(newest) = self.in_flight.back() {
             self.session.continue_after(newest.session_epoch);
+        } else {
+            self.is_queued = due.is_urgent && limits.in_flight_max > 1;
         }
         let mut request = fetch::next_request(context, &mut self.session, due, limits);
         if limits.in_flight_max > 1 {
             request.fetches_in_flight = self.in_flight.len() as i32;
         }
+        request.is_queued = self.is_queued;
         request.wants_bytes = std::mem::take(&mut self.wants_bytes);
         due.requested();
         let line = self.node.session().await?;
@@ -133,12 +145,17 @@ impl Pipeline {
         self.version = due.version();
         if session_epoch == INITIAL_EPOCH {
             // The leader may now run a release that knows no overlapping fetches.
-            self.pace = Pace::default();
+            (self.pace, self.wants_spares) = (Pace::default(), false);
         }
         // Failures and throttles change the partitions often, and each change would restart the pipeline.
         let is_throttled = context.quotas.follower.is_limited() || context.quotas.balancer.is_limited();
-        let is_steady = due.is_steady && !is_throttled;
-        self.next_at = self.pace.decide_next(sent_at, limits.in_flight_max).filter(|_| is_steady);
+        self.next_at = if !due.is_steady || is_throttled || self.is_queued != due.is_urgent {
+            None
+        } else if self.is_queued {
+            self.wants_spares.then(Instant::default)
+        } else {
+            self.pace.decide_next(sent_at, limits.in_flight_max)
+        };
         Ok(())
     }
 
@@ -188,9 +205,15 @@ impl Pipeline {
         if response.had_records_waiting && !is_near_limit {
             self.pace.records_waited(sent.sent_at, now);
         }
+        let has_records = || bytes > 0 || partitions().any(|data| !data.references.is_empty());
+        if self.is_queued && (response.responses.is_empty() || is_near_limit) {
+            (self.wants_spares, self.next_at) = (false, None);
+        } else if self.is_queued {
+            self.wants_spares |= has_records();
+        }
         if self.is_empty() {
             self.session.record_response(sent.session_epoch, &response, is_full);
-        } else if bytes > 0 || partitions().any(|data| !data.references.is_empty()) {
+        } else if has_records() {
             // The next fetch acknowledges these records, and those of all responses that have arrived by then.
             self.next_at = Some(Instant::default());
         }

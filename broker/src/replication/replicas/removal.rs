@@ -45,7 +45,7 @@ impl Replicas {
             let removed = self.partitions.write().expect("no code that holds this lock panics").remove(&id);
             let Some(partition) = removed else { continue };
             partition.retire();
-            self.fetchers.follow(vec![(Arc::clone(&partition), None)]);
+            self.fetchers.follow(image, vec![(Arc::clone(&partition), None)]);
             let (disk, delay) = (partition.disk(), self.delete_delay(image));
             let (host, log_dirs) = (self.host.clone(), Arc::clone(&self.log_dirs));
             let mut deletion = Box::pin(remove_log(host, log_dirs, partition, removal, delay));

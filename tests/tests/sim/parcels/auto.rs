@@ -47,10 +47,37 @@ fn sim_a_synchronous_producer_keeps_its_rate() {
     assert!(lowest_rate_kept(1) >= 80);
 }
 
-/// Overlapping requests wait for each other's append call and fetch, so they take three round trips instead of two.
 #[test]
-fn sim_five_requests_in_flight_lose_one_round_trip_at_a_follower() {
-    assert!(lowest_rate_kept(5) >= 60);
+fn sim_a_producer_with_five_requests_in_flight_keeps_its_rate() {
+    assert!(lowest_rate_kept(5) >= 80);
+}
+
+#[test]
+fn sim_five_producers_that_share_their_partitions_keep_their_rates() {
+    for partitions in [1, 100] {
+        let [classic, auto] = ["network", "auto"].map(|via| {
+            let rig = Rig::new(via, partitions, &[]);
+            let load =
+                Load { partitions, in_flight: 5, interval: Duration::ZERO, duration: 200 * MS, ..LOAD };
+            let replicas = rig.partition(0).replicas;
+            let written = rig.finish([0, 1, 1, 2, 2].map(|at| rig.write(replicas[at], load)).into());
+            assert_eq!(errors(&written), NO_ERRORS);
+            written.iter().map(|it| it.offsets.len()).collect::<Vec<_>>()
+        });
+        println!("{partitions} partitions: {auto:?} of {classic:?} records");
+        assert!(auto.iter().zip(classic).all(|(auto, classic)| 100 * auto / classic >= 80));
+    }
+}
+
+#[test]
+fn sim_followers_keep_no_spare_fetches_for_an_idle_topic() {
+    let rig = Rig::new("auto", 1, &[]);
+    let leader = rig.cluster.live_brokers().remove(&rig.partition(0).leader).unwrap();
+    let writer = rig.write(11, Load { partitions: 1, duration: 2 * SECOND, ..LOAD });
+    rig.run_for(SECOND);
+    assert!(leader.metrics.waiting.fetch.get() > 4);
+    rig.finish(vec![writer]);
+    assert!(leader.metrics.waiting.fetch.get() <= 2);
 }
 
 #[test]

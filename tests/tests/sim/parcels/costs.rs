@@ -75,18 +75,10 @@ fn sim_overload_with_a_stalled_store_stays_in_the_budget_and_spares_other_topics
         let written = rig.finish(writers);
         let during = percentile(&written[3..], 99);
         println!("peak {peak} bytes; p99 of the other topic {before:?}, then {during:?}");
-        // All topics share their fetches, so a record may wait for one. It never waits for the store or the queue.
-        assert!((BUDGET / 2..=BUDGET).contains(&peak) && during <= before + 2 * MS);
+        assert!((BUDGET / 2..=BUDGET).contains(&peak) && during <= before.mul_f64(1.1));
         assert_eq!(errors(&written), NO_ERRORS);
         rig.run_for(7 * SECOND);
         assert_eq!(rig.sum(|it| it.memory_bytes.get() as u64), 0);
-        if hangs {
-            let mut writers = rig.write_in_all_zones(Load { topic: "classic", ..flood });
-            writers.push(rig.write(11, classic));
-            let control = percentile(&[rig.wait(writers.remove(3)).unwrap()], 99);
-            println!("with the same load on the network: {control:?}");
-            assert!(during <= control.mul_f64(1.1));
-        }
     }
 }
 

@@ -6,6 +6,7 @@ use host::Task;
 use host::sim::CrashKind;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
+use protocol::ids::{Offset, PartitionId};
 use protocol::messages::envelope_request::{CarriedBatch, CarriedRun};
 use protocol::messages::{EnvelopeRequest, ProduceRequest};
 use tests::sim::client::{produce_request, produced};
@@ -50,6 +51,11 @@ impl Case {
 
     fn send_sequence(&self, sequence: i32) -> Task<(ErrorCode, i64)> {
         self.call(self.request(sequenced(7, sequence), &sequence.to_string()))
+    }
+
+    /// A request with a short time-out does not wait for the bucket.
+    fn send_directly(&self, value: &str) -> Task<(ErrorCode, i64)> {
+        self.call(ProduceRequest { timeout_ms: 900, ..self.request(BatchOptions::default(), value) })
     }
 
     fn result(&self, sent: Task<(ErrorCode, i64)>) -> (ErrorCode, i64) {
@@ -219,4 +225,97 @@ fn sim_a_leader_rejects_an_append_call_with_a_damaged_batch_or_a_marker() {
         assert_eq!(response.map(|it| it.results.len()), results);
     }
     assert_eq!(case.values(), ["a"]);
+}
+
+#[test]
+fn sim_overlapping_calls_keep_the_order_of_batches_without_sequences() {
+    let case = Case::new(1, Broken::default());
+    case.rig.cluster.world.set_latency(MS / 10, 8 * MS);
+    let values: Vec<String> = (0..100).map(|number| number.to_string()).collect();
+    values.iter().for_each(|value| drop(case.send_directly(value)));
+    assert_eq!(case.values(), values);
+}
+
+#[test]
+fn sim_overlapping_calls_are_repeated_in_order_behind_a_slow_append() {
+    let case = Case::new(1, Broken::default());
+    let [leader, ..] = case.machines();
+    leader.set_disk_faults(host::sim::DiskFaults {
+        stalls_per_million: 1_000_000,
+        stall: 700 * MS,
+        ..Default::default()
+    });
+    let values = ["a", "b", "c", "d", "e", "f", "g"];
+    let sent = values.map(|value| case.send_directly(value));
+    leader.set_disk_faults(Default::default());
+    assert_eq!(sent.map(|sent| case.result(sent).0), [ErrorCode::None; 7]);
+    assert_eq!(case.values(), values);
+}
+
+#[test]
+fn sim_a_leader_appends_no_run_behind_a_lost_or_failed_one() {
+    let case = Case::new(0, Broken::default());
+    // The partition 1 does not exist, and the run 9 never arrives.
+    for (id, follows, partition, results) in
+        [(1, 0, 0, 1), (2, 1, 0, 1), (3, 9, 0, 0), (4, 3, 0, 0), (5, 0, 1, 1), (6, 5, 0, 0)]
+    {
+        let batches = vec![CarriedBatch { is_attached: true, ..Default::default() }];
+        let runs = vec![CarriedRun {
+            topic_id: case.rig.topic_id(),
+            partition,
+            batches,
+            id,
+            follows,
+            ..Default::default()
+        }];
+        let request_data = case.rig.admin.batch(BatchOptions::default(), &id.to_string()).to_bytes().unwrap();
+        let request = EnvelopeRequest { entry_id: 12, runs, request_data, ..Default::default() };
+        let session = case.session.clone();
+        let response = case.rig.wait(async move { session.call_unadvertised(0, &request).await.unwrap() });
+        assert_eq!(response.results.len(), results, "run {id}");
+    }
+    assert_eq!(case.values(), ["1", "2"]);
+}
+
+#[test]
+fn sim_an_entry_that_stops_acknowledges_the_batches_that_it_has_passed_on() {
+    let case = Case::new(1, Broken::default());
+    let (rig, entry) = (&case.rig, case.replicas[1]);
+    // The entry leaves the ISR before it learns of the commit.
+    rig.set_round_trip(40 * MS);
+    let sent = case.send("a");
+    let broker = rig.cluster.live_brokers().remove(&entry).unwrap();
+    rig.wait(rig.cluster.machine(entry).host().spawn("stop", async move { broker.stop().await })).unwrap();
+    assert_eq!(case.result(sent), (ErrorCode::None, 0));
+}
+
+#[test]
+fn sim_a_former_entry_passes_on_only_the_batches_that_their_producer_cannot_retry() {
+    let case = Case::new(1, Broken::default());
+    case.result(case.send("a"));
+    case.rig.set_via("t", "network");
+    case.rig.run_for(SECOND);
+    assert_eq!(case.result(case.send("retried")).0, ErrorCode::NotLeaderOrFollower);
+    let request = ProduceRequest { acks: 0, ..case.request(BatchOptions::default(), "b") };
+    case.session.connection().send_one_way(9, &request).unwrap();
+    assert_eq!(case.values(), ["a", "b"]);
+}
+
+#[test]
+fn sim_a_switch_fails_no_batch_that_waits_for_its_commit() {
+    let case = Case::new(1, Broken::default());
+    let ([.., slow], rig) = (case.machines(), &case.rig);
+    let (epoch, leader) = (rig.partition(0).leader_epoch, rig.cluster.machine(case.replicas[0]));
+    rig.cluster.world.partition(leader, slow);
+    let sent = case.send("a");
+    rig.run_for(SECOND);
+    rig.set_via("t", "network");
+    rig.run_for(3 * SECOND);
+    assert!(rig.partition(0).leader_epoch > epoch);
+    rig.cluster.world.heal_all();
+    assert_eq!(case.result(sent), (ErrorCode::None, 0));
+    // The epoch may also change between an append at the leader and the start of its wait.
+    let id = PartitionId { topic_id: rig.topic_id(), partition: 0 };
+    let partition = rig.cluster.live_brokers()[&case.replicas[0]].replicas.find(id).unwrap();
+    assert_eq!(format!("{:?}", partition.committed_for_producer(Offset::ZERO, epoch)), "Ready(Reached)");
 }
