@@ -26,6 +26,7 @@ impl Zones {
             url.as_str(),
             "weir.replication.bucket.timeout.ms=3000",
             "log.cleaner.backoff.ms=100",
+            "default.replication.factor=3",
         ];
         let nodes = Node::cluster(3, &[SETTINGS, &own[..]].concat());
         Zones { cli: Cli(nodes[0].bootstrap()), nodes, store }
