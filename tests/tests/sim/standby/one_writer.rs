@@ -52,7 +52,13 @@ fn rival_commands(seed: u64, broken: Broken) -> Outcome {
     sites.pass(Duration::from_millis(sites.below(300)));
     let rival = [Command::Failover, Command::Switchover, Command::Rejoin][(seed / steps % 3) as usize];
     let attempts = [switchover, failover, sites.begin_at(0, rival, true)];
-    sites.until("the commands end", || attempts.iter().all(|it| it.has_ended()));
+    sites.until("the commands end", || {
+        // A cluster that rejoins refers Kafka's clients. The simulated ones count as Weir's own, and would stay.
+        if sites.states()[0].phase == Phase::Rejoining {
+            sites.workload.ledger().primary = 1;
+        }
+        attempts.iter().all(|it| it.has_ended())
+    });
     sites.pass(3 * SECOND);
 
     let primary = sites.states().iter().position(|state| state.phase.is_primary());
