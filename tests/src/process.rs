@@ -19,8 +19,9 @@ use crate::archive;
 use crate::command::weir_command;
 use crate::wait::{WAIT, Wait};
 
-/// How long a node may take until it is ready; a loaded two-core machine compiles beside the tests.
-const READY: Wait = Wait::up_to(Duration::from_secs(30)).every_ms(20);
+/// Under valgrind, a start takes many CPU seconds, and other tests share the cores.
+const READY: Wait = Wait::up_to(Duration::from_secs(120)).every_ms(20);
+const STOPPED: Wait = Wait::up_to(Duration::from_secs(30)).every_ms(20);
 
 /// Of clusters of several nodes.
 pub const CLUSTER_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
@@ -382,7 +383,7 @@ impl Node {
     pub fn stop(&mut self) -> Option<i32> {
         let mut child = self.child.take().expect("it runs");
         signal(child.id(), "-TERM");
-        let status = READY.try_until(|| child.try_wait().expect("its state is available"));
+        let status = STOPPED.try_until(|| child.try_wait().expect("its state is available"));
         status.unwrap_or_else(|_| panic!("it does not stop:\n{}", self.log())).code()
     }
 
