@@ -6,7 +6,7 @@ const { setTimeout: sleep } = require('node:timers/promises')
 const [bootstrap, authorities, username, password, topic] = process.argv.slice(2)
 const retry = { retries: Number.MAX_SAFE_INTEGER, maxRetryTime: 1000 }
 const kafka = new Kafka({
-  brokers: [bootstrap],
+  brokers: bootstrap.split(','),
   ssl: { ca: [readFileSync(authorities, 'utf8')] },
   sasl: { mechanism: 'scram-sha-512', username, password },
   retry: { maxRetryTime: retry.maxRetryTime },

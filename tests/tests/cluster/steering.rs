@@ -41,7 +41,8 @@ struct Application {
 impl Application {
     fn start(cluster: &Secured, library: &str, topic: &'static str, python_path: &str) -> Application {
         cluster.administer(&format!("topic create {topic} -p {PARTITIONS} -r 3").to_list(), "");
-        let (bootstrap, authority) = (cluster.nodes[1].bootstrap(), cluster.dir.join("authority.pem"));
+        // After an error, KafkaJS uses only these addresses.
+        let (bootstrap, authority) = (Node::bootstrap_of(&cluster.nodes), cluster.dir.join("authority.pem"));
         let args = [bootstrap.as_str(), authority.to_str().unwrap(), "app", PASSWORD, topic, ROLES[1]];
         let output = cluster.dir.join(topic);
         let mut command = runtimes::client(&format!("{library}-steady"), &args);

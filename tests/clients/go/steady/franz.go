@@ -14,7 +14,7 @@ type franzClient target
 
 func (c franzClient) connect(options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options,
-		kgo.SeedBrokers(c.bootstrap),
+		kgo.SeedBrokers(c.bootstrap...),
 		kgo.DialTLSConfig(c.tls),
 		kgo.SASL(scram.Auth{User: c.user, Pass: c.password}.AsSha512Mechanism()),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),

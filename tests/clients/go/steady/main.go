@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"time"
 )
@@ -14,8 +15,9 @@ import (
 const commitInterval = 500 * time.Millisecond
 
 type target struct {
-	bootstrap, user, password, topic string
-	tls                              *tls.Config
+	bootstrap             []string
+	user, password, topic string
+	tls                   *tls.Config
 }
 
 type sender func(partition int32, value []byte)
@@ -58,7 +60,7 @@ func main() {
 	check(err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authorities)
-	to := target{bootstrap: os.Args[2], user: os.Args[4], password: os.Args[5], topic: os.Args[6], tls: &tls.Config{RootCAs: roots}}
+	to := target{bootstrap: strings.Split(os.Args[2], ","), user: os.Args[4], password: os.Args[5], topic: os.Args[6], tls: &tls.Config{RootCAs: roots}}
 	client := map[string]library{"franz-go": franzClient(to), "sarama": saramaClient(to)}[os.Args[1]]
 	for _, protocol := range os.Args[7:] {
 		go client.consume(to.topic+"-"+protocol, protocol)

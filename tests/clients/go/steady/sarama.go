@@ -36,7 +36,7 @@ func (c saramaClient) producer(acknowledged func([]byte)) sender {
 	config.Producer.Retry.Max = 1000
 	config.Producer.Retry.Backoff = 250 * time.Millisecond
 	config.Metadata.Retry.Max = 1000
-	producer, err := sarama.NewAsyncProducer([]string{c.bootstrap}, config)
+	producer, err := sarama.NewAsyncProducer(c.bootstrap, config)
 	check(err)
 	go func() { check(<-producer.Errors()) }()
 	go func() {
@@ -52,7 +52,7 @@ func (c saramaClient) producer(acknowledged func([]byte)) sender {
 func (c saramaClient) consume(group, protocol string) {
 	config := c.config()
 	config.Consumer.Offsets.AutoCommit.Interval = commitInterval
-	consumer, err := sarama.NewConsumerGroup([]string{c.bootstrap}, group, config)
+	consumer, err := sarama.NewConsumerGroup(c.bootstrap, group, config)
 	check(err)
 	// Each call is one session in the group.
 	for {
