@@ -61,7 +61,7 @@ async fn write(client: Client, third: i32) {
     }
 }
 
-/// `PARTITIONS` sets their number.
+/// `PARTITIONS` sets their number. One request creates them, so it must be a little below 10,000.
 #[test]
 fn followers_get_references_instead_of_records() {
     let partitions = std::env::var("PARTITIONS").map_or(90, |count| count.parse().unwrap());
