@@ -18,6 +18,8 @@ pub fn start(nodes: u32) -> Vec<Node> {
              --vgdb-prefix='{dir}/vgdb' --callgrind-out-file='{dir}/profile' '{binary}'"
         );
         wrap_binary(node, &command);
+        // Valgrind needs many CPU seconds for a start, and other tests share the cores.
+        node.start_timeout *= 4;
     }
     Node::launch_all(&mut nodes);
     nodes

@@ -19,9 +19,8 @@ use crate::archive;
 use crate::command::weir_command;
 use crate::wait::{WAIT, Wait};
 
-/// Under valgrind, a start takes many CPU seconds, and other tests share the cores.
-const READY: Wait = Wait::up_to(Duration::from_secs(120)).every_ms(20);
-const STOPPED: Wait = Wait::up_to(Duration::from_secs(30)).every_ms(20);
+/// How long a node may take until it is ready; a loaded two-core machine compiles beside the tests.
+const READY: Wait = Wait::up_to(Duration::from_secs(30)).every_ms(20);
 
 /// Of clusters of several nodes.
 pub const CLUSTER_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
@@ -189,6 +188,7 @@ pub struct Node {
     pub dir: tempfile::TempDir,
     /// The program for the next start. An upgrade test begins with an earlier release.
     pub binary: PathBuf,
+    pub start_timeout: Duration,
     /// The working directory for the next start.
     pub working_dir: PathBuf,
     child: Option<Child>,
@@ -280,6 +280,7 @@ impl Node {
             http_port: free_port(),
             dir: tempfile::tempdir().expect("a temporary directory"),
             binary: weir_binary(),
+            start_timeout: READY.timeout,
             working_dir: PathBuf::from("."),
             child: None,
             settings: settings.iter().map(|s| (*s).to_owned()).collect(),
@@ -363,13 +364,14 @@ impl Node {
     }
 
     fn wait_until_ready(&mut self) {
-        let ready = READY.try_until(|| {
+        let wait = Wait::up_to(self.start_timeout).every_ms(20);
+        let ready = wait.try_until(|| {
             let ended =
                 self.child.as_mut().expect("just started").try_wait().expect("its state is available");
             assert!(ended.is_none(), "weir ended with {ended:?}:\n{}", self.log());
             self.http("/readyz").is_some_and(|(status, _)| status == 200)
         });
-        assert!(ready.is_ok(), "not ready in {:?}:\n{}", READY.timeout, self.log());
+        assert!(ready.is_ok(), "not ready in {:?}:\n{}", self.start_timeout, self.log());
     }
 
     /// kill -9.
@@ -383,7 +385,7 @@ impl Node {
     pub fn stop(&mut self) -> Option<i32> {
         let mut child = self.child.take().expect("it runs");
         signal(child.id(), "-TERM");
-        let status = STOPPED.try_until(|| child.try_wait().expect("its state is available"));
+        let status = READY.try_until(|| child.try_wait().expect("its state is available"));
         status.unwrap_or_else(|_| panic!("it does not stop:\n{}", self.log())).code()
     }
 
