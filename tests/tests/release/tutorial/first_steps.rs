@@ -4,14 +4,38 @@ use std::process::Command;
 
 use tests::process::{root, runtimes};
 
-use super::page;
+use super::page::{self, Step};
 use super::shell::Shell;
 
 /// The guides that need PostgreSQL, OpenSearch or ClickHouse.
 const WITH_SERVERS: [&str; 3] = ["delivery-clickhouse.md", "delivery-databases.md", "delivery-opensearch.md"];
 
-/// The guides that need a browser or three zones, or that continue another guide, by the start of their names.
-const WITHOUT_FIRST_STEPS: [&str; 3] = ["console", "bucket-replication", "standby"];
+fn first_steps(guide: &str) -> Vec<Step> {
+    page::section(&format!("../guides/{guide}"), "First steps")
+        .unwrap_or_else(|| panic!("{guide} has no first steps"))
+}
+
+fn run_guide(shell: &mut Shell, name: &str) {
+    println!("{name}");
+    let steps = first_steps(name);
+    assert!(steps.iter().any(|step| step.output.is_some()), "{name} shows no output");
+    // These guides begin with the pair of `standby.md`, in an empty directory.
+    let needs_pair = name.starts_with("standby-");
+    if needs_pair {
+        shell.run(&format!("mkdir ../{name}; cd ../{name}"));
+        shell.check(&first_steps("standby.md")[0]);
+    }
+    steps.iter().for_each(|step| shell.check(step));
+    if needs_pair {
+        shell.run("wait $east $west; cd ../guides");
+    }
+    if name.starts_with("console") {
+        let text = page::read(&format!("../guides/{name}"));
+        for link in text.split(['<', '>']).filter(|it| it.starts_with("http://127.0.0.1:9644/")) {
+            shell.run(&format!("curl -fsS '{link}'"));
+        }
+    }
+}
 
 fn run_guides(shell: &mut Shell, omitted: &[&str]) {
     shell.run(
@@ -25,18 +49,8 @@ fn run_guides(shell: &mut Shell, omitted: &[&str]) {
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.retain(|name| name.ends_with(".md") && !omitted.contains(&name.as_str()));
     names.sort();
-    let mut count = 0;
-    for name in names {
-        let Some(steps) = page::section(&format!("../guides/{name}"), "First steps") else {
-            assert!(WITHOUT_FIRST_STEPS.iter().any(|it| name.starts_with(it)), "{name} has no first steps");
-            continue;
-        };
-        println!("{name}");
-        assert!(steps.iter().any(|step| step.output.is_some()), "{name} shows no output");
-        steps.iter().for_each(|step| shell.check(step));
-        count += 1;
-    }
-    assert!(count >= 20, "only {count} guides have first steps");
+    assert!(names.len() >= 30, "found only {} guides", names.len());
+    names.iter().for_each(|name| run_guide(shell, name));
 }
 
 #[test]
