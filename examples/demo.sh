@@ -59,7 +59,8 @@ echo '{"type": "record", "name": "Order", "fields": [
 {
   weir topic create orders --partitions 6
   weir topic create emails
-  weir topic create large-orders
+  # The handler returns its event, so each record keeps its partition.
+  weir topic create large-orders --partitions 6
   kinesis CreateStream '{"StreamName": "clicks", "ShardCount": 2}'
   weir schema create orders-value "$work/order.avsc"
   in_background orders repeat 1 produce orders --encode --key-separator ' '

@@ -54,6 +54,9 @@ class Examples(Test):
         wait("the new replicas", lambda: self.replicas() == {"1", "2", "3"})
         wait("the slow group", lambda: "slow" in self.weir("group lag reports"), timeout_s=120)
         self.assertGreater(json.loads(self.weir("consume large-orders --max 1 --read-committed"))["cents"], 32000)
+        copies = "consume large-orders --from earliest --exit-at-end --read-committed -o json"
+        wait("large orders from all partitions", lambda: len({
+            json.loads(it)["partition"] for it in self.weir(copies).splitlines()}) == 6, timeout_s=120)
         suggestions = text.split("another terminal:")[1].split("Ctrl-C")[0]
         self.assertEqual(run(["bash", "-ec", suggestions]).stdout.count('"cents"'), 5)
         demo.stop(signal.SIGINT)

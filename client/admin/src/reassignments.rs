@@ -20,7 +20,7 @@ use crate::permissions::{Operation, check_cluster};
 use crate::wait_limit::{WaitLimit, across_controllers};
 use crate::{AdminError, ErrorKind};
 
-/// The longest expected delay of a broker's metadata behind the controller.
+/// The usual limit for the delay of a broker's metadata behind the controller.
 const SEEN_WITHIN: Duration = Duration::from_secs(2);
 
 /// Partitions and their target replicas, with the preferred leader first.
@@ -144,23 +144,45 @@ pub async fn read_topics(client: &Client, targets: &Assignment) -> Result<Cluste
     ClusterState::read_existing(client, &names.into_iter().collect::<Vec<_>>()).await
 }
 
-/// Reads the partitions from a broker, waiting briefly if its metadata is behind the controller.
+/// Reads the partitions from a broker, and waits if its metadata is behind the controller.
 pub async fn seen(
     client: &Client,
     targets: &Assignment,
     still: &BTreeSet<NamedPartition>,
 ) -> Result<ClusterState, AdminError> {
+    read_until_seen(client, targets, still, || read_topics(client, targets)).await
+}
+
+async fn read_until_seen<F: Future<Output = Result<ClusterState, AdminError>>>(
+    client: &Client,
+    targets: &Assignment,
+    still: &BTreeSet<NamedPartition>,
+    read: impl Fn() -> F,
+) -> Result<ClusterState, AdminError> {
     let clock = client.host.clock();
-    let deadline = WaitLimit { timeout: Some(SEEN_WITHIN) }.deadline(clock.now());
+    let start = clock.now();
     loop {
         let begun = clock.now();
-        let state = read_topics(client, targets).await?;
-        let is_there = |(key, target): &(NamedPartition, Vec<i32>)| {
-            still.contains(key) || state.partition(&key.0, key.1).is_none_or(|p| p.replicas == *target)
-        };
-        if targets.iter().all(is_there) || !deadline.pause(clock, clock.now() - begun).await {
+        let state = read().await?;
+        let mut limit = Duration::ZERO;
+        for (key, target) in targets {
+            if let Some(p) = state.partition(&key.0, key.1)
+                && p.replicas != *target
+                && !still.contains(key)
+            {
+                limit = limit.max(SEEN_WITHIN);
+                // During a move, the replicas that it removes follow the target.
+                if p.replicas.starts_with(target) {
+                    limit = limit.max(client.timeout);
+                }
+            }
+        }
+        // Only a read that began after the limit counts, because the pause after a slow read can reach the limit.
+        if begun - start >= limit {
             return Ok(state);
         }
+        let deadline = WaitLimit { timeout: Some(limit) }.deadline(start);
+        deadline.pause(clock, clock.now() - begun).await;
     }
 }
 
@@ -168,6 +190,35 @@ pub async fn seen(
 mod tests {
     use super::*;
     use crate::cluster_state::PartitionState;
+
+    /// The replicas that are reported after a move to broker 2, if a slow broker shows `stale` for `stale_ms`.
+    fn reported(stale: &'static [i32], stale_ms: u128) -> Vec<i32> {
+        let world = host::sim::World::new(1);
+        let client = Client::with_options(world.host(), vec!["b:1".to_owned()], Default::default());
+        let work = async move {
+            let clock = client.host.clock();
+            let start = clock.now();
+            let read = move || async move {
+                let is_stale = (clock.now() - start).as_millis() < stale_ms;
+                let replicas = if is_stale { stale.to_vec() } else { vec![2] };
+                clock.sleep_until(clock.now() + Duration::from_millis(500)).await;
+                let partitions = vec![PartitionState { replicas, ..Default::default() }];
+                Ok::<_, AdminError>(ClusterState { partitions, ..Default::default() })
+            };
+            let (targets, still) = (vec![((Str::default(), 0), vec![2])], BTreeSet::new());
+            let state = read_until_seen(&client, &targets, &still, read).await.expect("reads succeed");
+            state.partitions[0].replicas.clone()
+        };
+        world.block_on(Duration::from_secs(600), work).expect("it ends")
+    }
+
+    #[test]
+    fn a_slow_broker_does_not_hide_a_completed_move() {
+        assert_eq!(reported(&[1], 100), [2], "the first read is not the last");
+        assert_eq!(reported(&[2, 1], 6000), [2], "the broker still shows the move");
+        assert_eq!(reported(&[1], 6000), [1], "a plan that was not executed is reported soon");
+        assert_eq!(reported(&[2, 1], u128::MAX), [2, 1], "the wait has a limit");
+    }
 
     #[test]
     fn a_broker_that_is_down_gets_no_replica_and_keeps_those_that_it_has() {

@@ -155,8 +155,8 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
     }
     Some(match group.verdict.as_str() {
         "slow" => format!(
-            "{name} is slow: on {place} it consumes {:.0} records per second while producers write \
-             {:.0}; add consumers or make them faster",
+            "{name} is slow: on {place} it consumes {:.1} records per second while producers write \
+             {:.1}; add consumers or make them faster",
             worst.consumed_per_second, worst.produced_per_second
         ),
         "blocked" => format!(
