@@ -1,6 +1,7 @@
 //! Keeps clients in their zone: names the in-sync replica there, the *entry*, as the leader.
 
 use metadata::{Image, Partition, steering};
+use protocol::ids::PartitionId;
 use wire::Context;
 
 use super::zones;
@@ -31,7 +32,26 @@ pub fn leader_for(
     topic: &str,
     partition: &Partition,
 ) -> i32 {
-    let zone = zone_of(config, image, cx, 0).filter(|_| steering::is_steered(image, topic, config.via));
+    leader_in(zone_of(config, image, cx, 0), config, image, cx, (topic, partition))
+}
+
+/// Whether the client's next Metadata response names another broker than this one as the leader.
+pub fn sends_elsewhere(config: &BrokerConfig, image: &Image, cx: &Context, id: PartitionId) -> bool {
+    let Some(topic) = image.topics.by_id(id.topic_id) else { return false };
+    let Some(partition) = topic.partition(id.partition) else { return false };
+    // One of Weir's commands reaches a follower only if it has opted in.
+    let zone = zone_of(config, image, cx, i8::from(partition.leader != config.node_id));
+    leader_in(zone, config, image, cx, (&topic.name, partition)) != config.node_id
+}
+
+fn leader_in(
+    zone: Option<&str>,
+    config: &BrokerConfig,
+    image: &Image,
+    cx: &Context,
+    (topic, partition): (&str, &Partition),
+) -> i32 {
+    let zone = zone.filter(|_| steering::is_steered(image, topic, config.via));
     zone.map_or(partition.leader, |zone| reachable_entry(image, cx, partition, zone))
 }
 

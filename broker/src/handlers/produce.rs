@@ -376,7 +376,7 @@ impl Produce<'_> {
         let Some(records) = records(data) else { return refused(index, ErrorCode::InvalidRecord) };
         let (settings, bytes) = (self.settings(partition), records.len() as u64);
         zones::count_produced(&self.broker.config, self.image, self.cx, &partition.metrics, bytes);
-        let route = self.route(target, &settings, records.len());
+        let route = self.route(target, &settings, &records);
         if route.is_none()
             && let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, bytes)
         {

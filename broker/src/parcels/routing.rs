@@ -53,7 +53,7 @@ impl Parcels {
         state
     }
 
-    /// Routes a batch of `bytes`, for which its producer waits at most `timeout`.
+    /// Routes a batch of `bytes`, which may wait for at most `timeout`.
     pub(crate) fn route(
         self: &Arc<Self>,
         cx: &Context,

@@ -32,6 +32,17 @@ impl Partition {
         state.membership.is_former_entry && state.membership.role == Role::Follower
     }
 
+    pub(crate) fn is_in_isr(&self) -> bool {
+        let state = self.state();
+        state.membership.isr.contains(&state.membership.node_id)
+    }
+
+    /// Makes a follower ask for each new high watermark, although its topic uses the network.
+    pub(crate) fn watch_commits(&self) {
+        let mut state = self.state();
+        state.replication.read_at = Some(state.context.clock.now());
+    }
+
     /// Cancellation is safe: it changes nothing.
     pub(crate) async fn committed_at_entry(
         self: &Arc<Self>,

@@ -51,7 +51,7 @@ pub(super) struct Replication {
     pub(super) epoch_start: Offset,
     /// On a follower: the last high watermark that the leader reported.
     pub(super) leader_high_watermark: Offset,
-    /// On a follower: when a consumer last fetched from it.
+    /// On a follower: when a client last needed its high watermark.
     pub(super) read_at: Option<Instant>,
 }
 

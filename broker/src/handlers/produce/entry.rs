@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::zones::Via;
-use protocol::batch::Batch;
+use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::Offset;
 use protocol::messages::envelope_request::CarriedBatch;
 use protocol::messages::envelope_response::AppendResult;
@@ -14,6 +14,7 @@ use protocol::{ErrorCode, Str};
 
 use super::verification::{Target, Verifier};
 use super::{PendingCommit, Produce, ResponseIndex, Waiting, refused};
+use crate::clients::steering;
 use crate::parcels::{Parcels, Route, Submission, Transaction, failure};
 use crate::partition::waiters::Commit;
 use crate::partition::{CommitWait, Partition, Role};
@@ -25,13 +26,20 @@ impl Produce<'_> {
         settings.via == Via::Network && !Parcels::are_queued(self.cx)
     }
 
-    /// A producer with `acks=0` would lose the batches that a former entry rejects. It moves at its next metadata refresh.
+    /// Whether a former entry passes the batch on, until its producer refreshes the metadata. After a rejection, a
+    /// producer with `acks=0` would lose the batch, and one without sequences would retry it behind later ones.
     #[inline]
-    fn is_left_behind(&self, target: &Target) -> bool {
-        self.acks == 0
-            && self.broker.parcels.was_used()
+    fn is_left_behind(&self, target: &Target, records: &[u8]) -> bool {
+        self.broker.parcels.was_used()
             && self.image.features.has_weir_formats_3()
             && target.partition.is_former_entry()
+            && (self.acks == 0 || (lacks_sequence(records) && target.partition.is_in_isr()))
+    }
+
+    /// Whether the producer's next batch may go to another broker, and overtake this one while it waits for the bucket.
+    fn is_about_to_move(&self, partition: &Partition, records: &[u8]) -> bool {
+        lacks_sequence(records)
+            && steering::sends_elsewhere(&self.broker.config, self.image, self.cx, partition.id)
     }
 
     /// Whether a transactional batch goes to the queue, so that the leader verifies it later.
@@ -44,33 +52,32 @@ impl Produce<'_> {
 
     /// None if the batch goes straight to the log.
     #[inline]
-    pub(super) fn route(&self, target: &Target, settings: &TopicSettings, bytes: usize) -> Option<Route> {
+    pub(super) fn route(&self, target: &Target, settings: &TopicSettings, records: &[u8]) -> Option<Route> {
         match target.verifier {
             Verifier::ThisRequest => None,
-            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target) => None,
-            Verifier::None | Verifier::AppendCall { .. } => self.route_at_entry(target, settings, bytes),
+            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target, records) => None,
+            Verifier::None | Verifier::AppendCall { .. } => self.route_at_entry(target, settings, records),
         }
     }
 
-    fn route_at_entry(&self, target: &Target, settings: &TopicSettings, bytes: usize) -> Option<Route> {
+    fn route_at_entry(&self, target: &Target, settings: &TopicSettings, records: &[u8]) -> Option<Route> {
         let (parcels, id) = (&self.broker.parcels, target.partition.id);
         if parcels.is_entry(self.image, id, settings) {
-            let timeout_ms =
-                if self.acks == 0 { u64::MAX } else { u64::try_from(self.timeout_ms).unwrap_or(0) };
-            let route = parcels.route(
-                self.cx,
-                self.image,
-                (id, settings.via),
-                bytes,
-                Duration::from_millis(timeout_ms),
-            );
+            let timeout = if self.is_about_to_move(&target.partition, records) {
+                Duration::ZERO
+            } else if self.acks == 0 {
+                Duration::MAX
+            } else {
+                Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0))
+            };
+            let route = parcels.route(self.cx, self.image, (id, settings.via), records.len(), timeout);
             if matches!(route, Route::Bucket { .. }) || target.partition.role() != Role::Leader {
                 return Some(route);
             }
         }
         (matches!(target.verifier, Verifier::AppendCall { .. })
             || parcels.has_queue(self.cx, id)
-            || self.is_left_behind(target))
+            || self.is_left_behind(target, records))
         .then_some(Route::Direct)
     }
 
@@ -85,6 +92,9 @@ impl Produce<'_> {
         let (partition, header, requires_min_isr) =
             (Arc::clone(&target.partition), batch.header, self.acks == -1);
         let settings = self.settings(&partition);
+        if requires_min_isr && settings.via == Via::Network {
+            partition.watch_commits();
+        }
         let transaction = match &target.verifier {
             Verifier::AppendCall { transactional_id } => Some(Transaction {
                 id: Str::clone(transactional_id),
@@ -124,6 +134,10 @@ impl Produce<'_> {
         waiting.has_queued = true;
         refused(data.index, ErrorCode::None)
     }
+}
+
+fn lacks_sequence(records: &[u8]) -> bool {
+    BatchHeader::read(records).is_ok_and(|header| !header.has_producer_id())
 }
 
 fn response(index: i32, result: AppendResult) -> PartitionProduceResponse {

@@ -290,15 +290,36 @@ fn sim_an_entry_that_stops_acknowledges_the_batches_that_it_has_passed_on() {
 }
 
 #[test]
-fn sim_a_former_entry_passes_on_only_the_batches_that_their_producer_cannot_retry() {
+fn sim_a_former_entry_passes_on_only_the_batches_that_a_retry_would_lose_or_reorder() {
     let case = Case::new(1, Broken::default());
     case.result(case.send("a"));
     case.rig.set_via("t", "network");
     case.rig.run_for(SECOND);
-    assert_eq!(case.result(case.send("retried")).0, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(case.result(case.send_sequence(0)).0, ErrorCode::NotLeaderOrFollower);
     let request = ProduceRequest { acks: 0, ..case.request(BatchOptions::default(), "b") };
     case.session.connection().send_one_way(9, &request).unwrap();
-    assert_eq!(case.values(), ["a", "b"]);
+    let waits = ["c", "d"].map(|value| {
+        let began = case.rig.cluster.world.now();
+        assert_eq!(case.result(case.send(value)).0, ErrorCode::None);
+        case.rig.cluster.world.now() - began
+    });
+    assert!(waits.iter().all(|wait| *wait < 50 * MS), "{waits:?}");
+    assert_eq!(case.values(), ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn sim_a_producer_without_sequences_keeps_its_order_when_it_moves_to_its_entry() {
+    let mut case = Case::new(1, Broken::default());
+    let leader = case.rig.client(case.replicas[1]).node(case.replicas[0]).unwrap();
+    let mut other = case.rig.wait(async move { leader.session().await.unwrap() });
+    // The parcel of the entry closes before one of the leader would.
+    drop(case.send("opens a parcel"));
+    case.rig.run_for(150 * MS);
+    for value in ["at the leader", "at the entry"] {
+        std::mem::swap(&mut case.session, &mut other);
+        drop(case.send(value));
+    }
+    assert_eq!(case.values(), ["at the leader", "opens a parcel", "at the entry"]);
 }
 
 #[test]
