@@ -4,7 +4,8 @@
 //!   direct --the bucket pays--> bucket --the rate moves, or a comparison is due--> direct --the rate is no higher--> bucket
 //! ```
 //! A period ends with the arrival of a batch. The first period after a switch is shorter and is not compared, because
-//! the number of batches in flight changes in it. The rate of an uneven producer must differ by more than its own noise.
+//! the number of batches in flight changes in it. One comparison says little about an uneven producer, so a doubtful one
+//! is soon repeated, and the shortfalls add up until they exceed the producer's own noise.
 
 use std::time::Duration;
 
@@ -15,8 +16,10 @@ const RATE_KEPT_MIN: f64 = 0.8;
 const FIRST_PERIOD_FACTOR: f64 = 0.3;
 /// A smaller difference between two rates, in standard deviations, may be chance.
 const DEVIATIONS: f64 = 6.0;
-/// The limit for the most uneven producers.
+/// The limit of a single comparison for the most uneven producers.
 const UNEVEN_RATE_KEPT_MIN: f64 = 0.4;
+/// A sum of shortfalls above this number of standard deviations is no chance.
+const SHORTFALL_DEVIATIONS: f64 = 3.0;
 const SLOT: Duration = Duration::from_millis(250);
 const PERIOD: Duration = Duration::from_secs(2);
 /// A trial takes less than a fifth of what even a short-lived connection sends.
@@ -25,6 +28,7 @@ const RETRY_WAIT_MIN: Duration = Duration::from_secs(30);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The bucket hides that a producer could send more than before.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(120);
+const DOUBTFUL_COMPARISON_INTERVAL: Duration = Duration::from_secs(6);
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// Bytes per second in the last complete period.
@@ -89,7 +93,7 @@ enum Phase {
         direct_rate: f64,
         /// A moving average.
         bucket_rate: Option<f64>,
-        until: Instant,
+        since: Instant,
     },
     /// Direct, to learn whether the bucket or the producer has limited the rate.
     Comparing { bucket_rate: f64 },
@@ -103,6 +107,8 @@ pub(super) struct Policy {
     spread: Spread,
     /// A moving average over the direct periods.
     variance: Option<f64>,
+    /// By how much the latest comparisons together have missed `RATE_KEPT_MIN`. None before the first one.
+    shortfall: Option<f64>,
     /// The producer has waited for each response in its last period in the bucket.
     is_synchronous: bool,
     has_switched: bool,
@@ -116,6 +122,7 @@ impl Policy {
             meter: RateMeter { since: now, ..RateMeter::default() },
             spread: Spread::default(),
             variance: None,
+            shortfall: None,
             is_synchronous: false,
             has_switched: false,
             retry_wait: RETRY_WAIT_MIN,
@@ -160,31 +167,48 @@ impl Policy {
         self.spread.add(now.saturating_since(self.meter.since), bytes as f64, has_queued);
     }
 
+    fn deviation(&self) -> f64 {
+        self.variance.filter(|_| !self.is_synchronous).unwrap_or(0.0).sqrt()
+    }
+
     /// The lowest ratio of two rates that counts as no change.
     fn kept_min(&self) -> f64 {
-        let deviation = self.variance.filter(|_| !self.is_synchronous).unwrap_or(0.0).sqrt();
-        (1.0 / (1.0 + DEVIATIONS * deviation)).clamp(UNEVEN_RATE_KEPT_MIN, RATE_KEPT_MIN)
+        (1.0 / (1.0 + DEVIATIONS * self.deviation())).clamp(UNEVEN_RATE_KEPT_MIN, RATE_KEPT_MIN)
+    }
+
+    /// Records a comparison. Returns whether the bucket has limited the rate.
+    fn compare(&mut self, bucket_rate: f64, direct_rate: f64) -> bool {
+        let (needed, limit) = (RATE_KEPT_MIN * direct_rate, SHORTFALL_DEVIATIONS * self.deviation());
+        let missed = (needed - bucket_rate) / needed.midpoint(bucket_rate).max(1.0);
+        let shortfall = self.shortfall.unwrap_or(0.0).min(limit) + missed;
+        self.shortfall = Some(shortfall.max(0.0));
+        shortfall > limit || bucket_rate < self.kept_min() * direct_rate
     }
 
     fn next_phase(&mut self, now: Instant, rate: f64, pays: bool) -> Phase {
         let kept_min = self.kept_min();
-        let bucket = Phase::Bucket { direct_rate: rate, bucket_rate: None, until: now + COMPARISON_INTERVAL };
-        match self.phase {
+        let bucket = Phase::Bucket { direct_rate: rate, bucket_rate: None, since: now };
+        let phase = self.phase;
+        match phase {
             Phase::Bucket { direct_rate, .. } if rate < FIRST_PERIOD_FACTOR * kept_min * direct_rate => {
                 Phase::Comparing { bucket_rate: rate }
             }
             phase if self.has_switched => phase,
-            Phase::Bucket { direct_rate, bucket_rate, until } => {
+            Phase::Bucket { direct_rate, bucket_rate, since } => {
                 let earlier = bucket_rate.filter(|_| !self.is_synchronous);
                 let mean = earlier.map_or(rate, |earlier| (3.0 * earlier + rate) / 4.0);
+                let is_doubtful = self.shortfall.map_or(mean < RATE_KEPT_MIN * direct_rate, |sum| sum > 0.0);
+                let interval = if is_doubtful { DOUBTFUL_COMPARISON_INTERVAL } else { COMPARISON_INTERVAL };
                 // A producer that has become faster may now be at the limit of its requests in flight.
-                if mean.min(direct_rate) < kept_min * mean.max(direct_rate) || now >= until || !pays {
+                if mean.min(direct_rate) < kept_min * mean.max(direct_rate) || !pays {
                     Phase::Comparing { bucket_rate: mean.max(rate) }
+                } else if now >= since + interval {
+                    Phase::Comparing { bucket_rate: mean }
                 } else {
-                    Phase::Bucket { direct_rate, bucket_rate: Some(mean), until }
+                    Phase::Bucket { direct_rate, bucket_rate: Some(mean), since }
                 }
             }
-            Phase::Comparing { bucket_rate } if bucket_rate < kept_min * rate => {
+            Phase::Comparing { bucket_rate } if self.compare(bucket_rate, rate) => {
                 let until = now + self.retry_wait;
                 self.retry_wait = (2 * self.retry_wait).min(RETRY_WAIT_MAX);
                 Phase::Slowed { until }
@@ -270,12 +294,29 @@ mod tests {
     #[test]
     fn chance_does_not_keep_an_uneven_producer_out_of_the_bucket() {
         let world = host::sim::World::new(1);
-        let gap_ms =
-            |mean_ms: f64| (-mean_ms * ((world.random() % 10_000 + 1) as f64 / 10_000.0).ln()) as u64;
+        let gap_ms = |mean_ms| gap_ms(&world, mean_ms);
         for mean_ms in [20.0, 50.0, 100.0] {
             assert!(percent(&run_gaps(10_000, true, |_, _| gap_ms(mean_ms))) >= 95, "{mean_ms}");
             let slowed = |_, uses_bucket| gap_ms(if uses_bucket { 4.0 * mean_ms } else { mean_ms });
             assert!(percent(&run_gaps(10_000, true, slowed)) <= 5, "{mean_ms}");
         }
+    }
+
+    #[test]
+    fn an_uneven_producer_keeps_four_fifths_of_its_rate() {
+        let world = host::sim::World::new(1);
+        for mean_ms in [20.0, 50.0, 100.0, 250.0] {
+            for kept in [0.4, 0.5, 0.6, 0.7, 0.75] {
+                let slowed =
+                    |_, uses_bucket| gap_ms(&world, if uses_bucket { mean_ms / kept } else { mean_ms });
+                let share = run_gaps(10_000, true, slowed).len() as f64 * mean_ms / 10_000_000.0;
+                assert!(share >= 0.8, "{share} with {mean_ms} ms and {kept}");
+            }
+        }
+    }
+
+    /// The time between two independent arrivals.
+    fn gap_ms(world: &host::sim::World, mean_ms: f64) -> u64 {
+        (-mean_ms * ((world.random() % 10_000 + 1) as f64 / 10_000.0).ln()).round() as u64
     }
 }
