@@ -15,7 +15,7 @@ use metadata::balancer::{DISK_PERCENT, LEADER_RACK};
 use wire::client::NamedPartition;
 
 pub use self::cordons::{cordon, revert_cordon, uncordon};
-use self::loads::Loads;
+use self::loads::{BrokerDirs, Loads};
 use self::plan::{
     Cause, Disk, DiskState, Freedom, Goal, Goals, Layout, Measure, Obstacle, Part, Partition, Plan, Replica,
     ReplicaState,
@@ -30,6 +30,7 @@ use crate::{AdminError, ErrorKind, Remarks, by_key, configs};
 
 /// The default for the allowed deviation of a broker from its share.
 pub const TOLERANCE_PERCENT: u8 = 10;
+const RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// The cluster state with the load of each partition and broker.
 pub struct Balance {
@@ -75,16 +76,29 @@ impl Proposal {
     }
 }
 
-impl Balance {
-    /// `leaving` lists the brokers to drain.
-    pub async fn read(client: &Client, leaving: &[i32]) -> Result<Balance, AdminError> {
+/// Waits for brokers that count as live but are unreachable: DNS may lack a new one, and a dead one is soon fenced.
+async fn read_all_brokers(client: &Client) -> Result<(ClusterState, Vec<BrokerDirs>), AdminError> {
+    let clock = client.host.clock();
+    let deadline = clock.now() + client.timeout;
+    loop {
         let mut state = ClusterState::read(client, None, None).await?;
         state.add_moves(client).await?;
         let mut dirs = loads::read_dirs(client, &state).await;
-        if let Some(error) = dirs.silent.pop() {
-            return Err(error);
+        match dirs.silent.pop() {
+            None => return Ok((state, dirs.received)),
+            Some(error) if !error.is_retriable() || clock.now() + RETRY_WAIT >= deadline => {
+                return Err(error);
+            }
+            Some(_) => clock.sleep(RETRY_WAIT).await,
         }
-        let mut loads = Loads::new(&state, &dirs.received, Duration::ZERO);
+    }
+}
+
+impl Balance {
+    /// `leaving` lists the brokers to drain.
+    pub async fn read(client: &Client, leaving: &[i32]) -> Result<Balance, AdminError> {
+        let (state, dirs) = read_all_brokers(client).await?;
+        let mut loads = Loads::new(&state, &dirs, Duration::ZERO);
         for broker in &mut loads.layout.brokers {
             if leaving.contains(&broker.id) {
                 broker.part = Part::Leaves;

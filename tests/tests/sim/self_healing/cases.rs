@@ -316,3 +316,18 @@ fn the_wanted_number_of_brokers_follows_the_load_and_outlasts_a_fail_over() {
     rig.set("scale.down.after.ms", "1000");
     rig.until("it falls", |rig| rig.status().wanted_brokers == Some(3));
 }
+
+#[test]
+fn sim_a_plan_waits_until_its_time_out_for_a_live_broker_that_it_cannot_reach() {
+    let rig = Rig::start(1, layout(3), Broken::default());
+    let world = &rig.cluster.world;
+    for (seconds, succeeds) in [(7, true), (20, false)] {
+        let admin = rig.admin("admin");
+        world.partition(world.driver(), rig.cluster.machine(13));
+        let read = async move { admin::balance::Balance::read(&admin, &[]).await.is_ok() };
+        let plan = world.host().spawn("plan", read);
+        world.run_for(seconds * SECOND);
+        world.heal_all();
+        assert_eq!(rig.run(plan).unwrap(), succeeds);
+    }
+}
