@@ -73,15 +73,16 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
     }
     let successor = if fetch.can_overlap { fetch.session.successor() } else { None };
     let session_id = request.session_id;
-    Reply::later(async move {
+    // `Reply::later` would store this large future twice.
+    Reply::later_reply(async move {
         let _held = Held::new(&fetch.broker.metrics.waiting.fetch);
         // Cancellation is safe: the successor reads the same partitions.
         tokio::select! {
             biased;
-            Some(_) = OptionFuture::from(successor) => return FetchResponse { session_id, ..Default::default() },
+            Some(_) = OptionFuture::from(successor) => return FetchResponse { session_id, ..Default::default() }.into(),
             () = set.wait(&fetch, fetch.broker.host.clock(), deadline) => {}
         }
-        fetch.response(set)
+        Reply::Now(fetch.response(set))
     })
 }
 

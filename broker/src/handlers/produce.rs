@@ -538,7 +538,9 @@ async fn wait_for_commits(
 impl Broker {
     /// Adds the current leader of each partition that this broker does not lead (version 10 and later).
     fn add_current_leaders(&self, cx: &Context, image: &Image, response: &mut ProduceResponse) {
-        if cx.version < 10 || !self.metadata.accepts_writes() {
+        let mut replies = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let has_moved = replies.any(|reply| reply.error_code == ErrorCode::NotLeaderOrFollower.code());
+        if !has_moved || cx.version < 10 || !self.metadata.accepts_writes() {
             return;
         }
         let mut reported = BTreeMap::new();

@@ -33,7 +33,7 @@ impl Fetch {
             requested.fetch_offset >= seen.readable_end(set.isolation()).0 && !self.has_topic_quota(partition)
         };
         self.session.set_idle(set.isolation(), set.without_records().filter(is_idle));
-        let Fetch { broker, cx, image, session, refused, .. } = self;
+        let Fetch { broker, cx, image, session, mut refused, .. } = self;
         let read = set.into_responses();
         let mut responses = Vec::with_capacity(read.len() + refused.len());
         for (mut requested, (data, sent)) in read {
@@ -43,7 +43,7 @@ impl Fetch {
                 responses.push(PartitionResponse { requested, data });
             }
         }
-        responses.extend(refused);
+        responses.append(&mut refused);
         let reply = broker.fetch_sessions.finish(&session, responses);
         let mut response = FetchResponse { session_id: reply.session_id, ..Default::default() };
         response.error_code = reply.error.code();
@@ -52,17 +52,19 @@ impl Fetch {
         let mut last: Option<TopicRef> = None;
         for PartitionResponse { requested, data } in reply.responses {
             let leader = data.current_leader.leader_id;
-            if cx.version >= CURRENT_LEADER_FROM
+            if leader >= 0
+                && cx.version >= CURRENT_LEADER_FROM
                 && let Some((endpoint, rack)) = broker.endpoint(&image, leader, &cx.listener().name)
             {
                 leaders.insert(leader, (endpoint, rack));
             }
-            if !last.as_ref().is_some_and(|topic| topic.is_same(&requested.topic)) {
-                response.responses.push(topic_response(&requested.topic));
+            if last.as_ref().is_some_and(|topic| topic.is_same(&requested.topic)) {
+                let topic = response.responses.last_mut().expect("one was pushed for the first partition");
+                topic.partitions.push(data);
+            } else {
+                response.responses.push(topic_response(&requested.topic, vec![data]));
                 last = Some(requested.topic);
             }
-            let topic = response.responses.last_mut().expect("one was pushed for the first partition");
-            topic.partitions.push(data);
         }
         let endpoint = |(node_id, (endpoint, rack)): (i32, (metadata::Endpoint, Option<Str>))| NodeEndpoint {
             node_id,
@@ -71,7 +73,9 @@ impl Fetch {
             rack,
             ..Default::default()
         };
-        response.node_endpoints = leaders.into_iter().map(endpoint).collect();
+        if !leaders.is_empty() {
+            response.node_endpoints = leaders.into_iter().map(endpoint).collect();
+        }
         response
     }
 
@@ -168,10 +172,12 @@ pub(super) fn refused_all(request: &FetchRequest, version: i16, error: ErrorCode
     FetchResponse { error_code, session_id, responses, ..Default::default() }
 }
 
-fn topic_response(topic: &TopicRef) -> FetchableTopicResponse {
+fn topic_response(topic: &TopicRef, partitions: Vec<PartitionData>) -> FetchableTopicResponse {
     match topic {
-        TopicRef::Name(name) => FetchableTopicResponse { topic: name.clone(), ..Default::default() },
-        TopicRef::Id(id, _) => FetchableTopicResponse { topic_id: *id, ..Default::default() },
+        TopicRef::Name(name) => {
+            FetchableTopicResponse { topic: name.clone(), partitions, ..Default::default() }
+        }
+        TopicRef::Id(id, _) => FetchableTopicResponse { topic_id: *id, partitions, ..Default::default() },
     }
 }
 

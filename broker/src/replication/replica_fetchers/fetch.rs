@@ -162,7 +162,7 @@ fn request(
 
 /// The partitions of a response, each with its index in `items`.
 pub(super) fn match_responses(items: &[FetchItem], response: FetchResponse) -> Vec<(usize, PartitionData)> {
-    let mut found = Vec::new();
+    let mut found = Vec::with_capacity(response.responses.iter().map(|topic| topic.partitions.len()).sum());
     for topic in response.responses {
         for data in topic.partitions {
             let id = PartitionId { topic_id: topic.topic_id, partition: data.partition_index };
