@@ -27,6 +27,8 @@ use crate::settings::topic_settings::TopicSettings;
 
 /// How much work that needs a batch of its own counts against the size of a round. Deadlines are checked between rounds.
 const OWN_BATCH_COST_BYTES: usize = 16 * 1024;
+/// `message.max.bytes` may be 0. A round without room would do no work, and be repeated for ever.
+const BATCH_BYTES_MIN: usize = 1024;
 
 /// A state machine and its position in the log.
 struct Loaded<K: Kind> {
@@ -109,7 +111,7 @@ impl<K: Kind> ShardTask<K> {
             }
 
             // A round ends at half a batch, because one more operation may need a whole batch.
-            let bytes_max = self.settings().batch_bytes_max / 2;
+            let bytes_max = self.batch_bytes_max() / 2;
             loaded.machine.set_image(self.context.metadata.current());
             let mut bytes = loaded.call(|machine, effects| machine.expire(self.now(), effects));
             while bytes < bytes_max
@@ -208,7 +210,7 @@ impl<K: Kind> ShardTask<K> {
     async fn load(&self) -> Result<Loaded<K>, ErrorCode> {
         let (context, replica) = (&self.context, &self.shard.partition);
         let (partition, start) = (replica.id.partition, context.host.clock().now());
-        let mut machine = K::new_machine(&context.config, self.settings().batch_bytes_max);
+        let mut machine = K::new_machine(&context.config, self.batch_bytes_max());
         machine.set_image(context.metadata.current());
         let buffer_bytes = context.settings.load_buffer_bytes;
         let end = replay_log(&context.host, replica, &mut machine, buffer_bytes).await.map_err(|error| {
@@ -252,7 +254,7 @@ impl<K: Kind> ShardTask<K> {
         if round.iter().all(|effects| effects.entries.is_empty()) {
             return Ok(());
         }
-        let settings = self.settings();
+        let (settings, bytes_max) = (self.settings(), self.batch_bytes_max());
         let time = self.context.host.clock().bounds();
         let mut options =
             BatchOptions { compression: self.context.settings.compression, ..BatchOptions::default() };
@@ -267,10 +269,7 @@ impl<K: Kind> ShardTask<K> {
             let mut needed_bytes = effects.size_bytes();
             for entry in std::mem::take(&mut effects.entries) {
                 needed_bytes = needed_bytes.max(entry.size_bytes());
-                if batches
-                    .last()
-                    .is_none_or(|last| last.size_bytes() + needed_bytes > settings.batch_bytes_max)
-                {
+                if batches.last().is_none_or(|last| last.size_bytes() + needed_bytes > bytes_max) {
                     batches.push(BatchBuilder::new(options));
                 }
                 let builder = batches.last_mut().expect("a batch was started above");
@@ -367,6 +366,10 @@ impl<K: Kind> ShardTask<K> {
                 });
             }
         });
+    }
+
+    fn batch_bytes_max(&self) -> usize {
+        self.settings().batch_bytes_max.max(BATCH_BYTES_MIN)
     }
 
     /// The current settings of the internal topic.

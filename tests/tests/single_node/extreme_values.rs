@@ -199,6 +199,14 @@ fn extreme_values_in_requests_and_dynamic_settings_cause_no_panic() {
 }
 
 #[test]
+fn a_coordinator_responds_although_no_record_fits_into_a_batch() {
+    let node = Node::start(&["message.max.bytes=0", "offsets.topic.num.partitions=1"]);
+    let find = json!({"keyType": 0, "coordinatorKeys": ["g"]});
+    send_until(&node, ApiKey::FindCoordinator, &find, "/coordinators/0/errorCode", 0);
+    send_until(&node, ApiKey::OffsetFetch, &json!({"groups": [{"groupId": "g"}]}), "/groups/0/errorCode", 0);
+}
+
+#[test]
 fn the_largest_values_of_node_settings_cause_no_panic() {
     for seed in seeds::selected(1) {
         let mut run = Run::start(seed);
