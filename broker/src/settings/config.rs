@@ -41,6 +41,10 @@ pub enum ConfigError {
     #[error("inter.broker.listener.name is {0}, which is not among the listeners")]
     InterBroker(String),
     #[error(
+        "security.inter.broker.protocol is {0}, but no listener has this protocol; set inter.broker.listener.name"
+    )]
+    InterBrokerProtocol(String),
+    #[error(
         "replica.selector.class is {0}; only Kafka's LeaderSelector and RackAwareReplicaSelector are \
          supported"
     )]
@@ -278,7 +282,7 @@ fn inter_broker_listener(server: &Configs, listeners: &[Listener]) -> Result<Str
     }
     let protocol = server.string("security.inter.broker.protocol");
     let first = listeners.iter().find(|listener| listener.protocol.name() == protocol);
-    advertised(first.ok_or(ConfigError::InterBroker(protocol))?)
+    advertised(first.ok_or(ConfigError::InterBrokerProtocol(protocol))?)
 }
 
 /// Returns the listener's name. Fails if it is not advertised, because other brokers must connect to it.
