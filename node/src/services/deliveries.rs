@@ -33,15 +33,11 @@ pub(crate) fn dev_destinations() -> String {
 
 /// The allowed destinations for servers on loopback and the directory with this absolute path.
 pub fn local_destinations(path: &Path) -> String {
-    let encode = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/-_.~".contains(byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    let directory =
-        format!("file://{}", path.as_os_str().as_encoded_bytes().iter().map(encode).collect::<String>());
+    // Destinations do not decode a path. A comma would end the entry, which would then allow another directory.
+    let directory = format!("file://{}", path.display());
     match AllowedDestinations::parse(&[&directory]) {
-        Ok(_) => format!("{LOOPBACK},{directory}"),
-        Err(_) => LOOPBACK.to_owned(),
+        Ok(_) if !directory.contains(',') => format!("{LOOPBACK},{directory}"),
+        _ => LOOPBACK.to_owned(),
     }
 }
 

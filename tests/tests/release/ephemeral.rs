@@ -79,6 +79,29 @@ fn a_signal_removes_the_data_and_the_environment_cannot_move_it() {
 }
 
 #[test]
+fn a_delivery_takes_over_from_a_group_in_a_directory_with_special_characters() {
+    let temporary = tempfile::TempDir::with_prefix("My Übung@2 50%").unwrap();
+    let mut node = server(temporary.path()).spawn().unwrap();
+    let addresses = read_addresses(&mut node);
+    let (cli, directory) = (cli(&addresses), addresses["directory"].as_str().unwrap());
+    let warns = |name: &str| {
+        let mut create = cli.command(&format!("delivery create {name} -t orders --from group:g --to"));
+        let output = create.arg(format!("file://{directory}/deliveries/{name}")).output().unwrap();
+        (stdout(&output) + &*String::from_utf8_lossy(&output.stderr)).contains("group g still has members")
+    };
+    cli.run("produce orders --value {}").out();
+    cli.run("consume orders --group g --from earliest --max 1").out();
+    assert!(!warns("first"));
+    let mut member = cli.command("consume orders --group g --max 1").spawn().unwrap();
+    WAIT.until("the member has joined", || cli.run("group list").out().contains("Stable"));
+    assert!(warns("second"));
+    cli.run("produce orders --value {}").out();
+    assert!(wait_or_kill(&mut member, WAIT.timeout).success());
+    drop(node.stdin.take());
+    assert!(wait_or_kill(&mut node, WAIT.timeout).success());
+}
+
+#[test]
 fn a_killed_test_process_or_group_leaves_no_node_and_no_directory() {
     let temporary = tempfile::tempdir().unwrap();
     for sign in ["", "-"] {
@@ -108,6 +131,9 @@ fn a_failed_start_names_its_cause_and_leaves_nothing() {
     assert_fails(server(temporary.path()).args(["--set", "log.dirs=mine"]), "log.dirs cannot be set");
     assert_fails(server(temporary.path()).args(["--set", "num.partitions=many"]), "num.partitions");
     assert_fails(server(temporary.path()).args(["--config", "server.properties"]), "cannot be used with");
+    let sasl = "--set=listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let options = [sasl, "--set=sasl.enabled.mechanisms=SCRAM-SHA-256"];
+    assert_fails(server(temporary.path()).args(options), "; set inter.broker.listener.name");
     assert_fails(server(temporary.path()).env("TMPDIR", "missing"), "set TMPDIR");
     assert_fails(&mut server(tempfile::TempDir::with_prefix("a,b").unwrap().path()), "has a comma");
 }

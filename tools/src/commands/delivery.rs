@@ -157,10 +157,20 @@ async fn define(
         change,
         &format!("run `weir delivery reset {name} --from earliest`"),
     ));
-    if let (Some(before), Ok(after)) = (&stored.before, &after) {
-        note_side_effects(&mut output, before, after);
+    match (&stored.before, &after) {
+        (Some(before), Ok(after)) => note_side_effects(&mut output, before, after),
+        (None, Ok(after)) => output.remarks.notes.extend(note_of_active_group(client, after).await),
+        (_, Err(_)) => {}
     }
     Ok(output)
+}
+
+async fn note_of_active_group(client: &Client, delivery: &Description) -> Option<String> {
+    let name = operations::group_in(delivery.setting(operations::FROM))?;
+    let groups = Box::pin(client.aside(admin::groups::listed(client, &[], &[]))).await.ok()?;
+    groups.iter().any(|group| group.name == name && group.has_members()).then(|| {
+        format!("group {name} still has members; until they stop, they get the same records as the delivery")
+    })
 }
 
 fn note_side_effects(output: &mut Output, before: &Description, after: &Description) {
