@@ -25,6 +25,27 @@ def test_each_test_has_its_own_cluster_and_settings(weir, weir_settings, monkeyp
         weir.run("topic", "create", "orders")
 
 
+def test_run_keeps_every_byte(weir):
+    value = b"a\rb\xc8\x01\n".decode(errors="surrogateescape")
+    weir.run("produce", "raw", input=value)
+    assert weir.run("consume", "raw", "--from", "earliest", "--exit-at-end") == value
+
+
+def test_an_error_has_the_output_of_its_command(weir, tmp_path):
+    schema = tmp_path / "a.avsc"
+    schema.write_text('"long"')
+    weir.run("schema", "create", "a-value", schema)
+    schema.write_text('"string"')
+    with pytest.raises(WeirError, match="(?i)long"):
+        weir.run("schema", "check", "a-value", schema)
+
+
+def test_a_list_names_several_super_users():
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    with Weir({"authorizer.class.name": authorizer, "super.users": ["User:a", "User:ANONYMOUS"]}) as weir:
+        assert "orders" in weir.run("topic", "create", "orders")
+
+
 def test_stop_removes_the_data():
     with Weir() as weir:
         assert weir.directory.is_dir()

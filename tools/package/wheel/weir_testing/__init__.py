@@ -28,7 +28,7 @@ class Weir:
     def __init__(self, settings: Mapping[str, object] | None = None, timeout: float = 60) -> None:
         self._binary = _find_binary()
         self._timeout = timeout
-        options = [f"--set={name}={_format(value)}" for name, value in (settings or {}).items()]
+        options = [f"--set={name}={_format(name, value)}" for name, value in (settings or {}).items()]
         # In its own session, the node survives Ctrl-C in a debugger.
         self._process = subprocess.Popen(
             [self._binary, "server", "--ephemeral", *options],
@@ -60,14 +60,18 @@ class Weir:
         }
 
     def run(self, *arguments: str | os.PathLike[str], input: str = "") -> str:
-        """Runs the `weir` command against this cluster, and returns its output."""
+        """Runs the `weir` command against this cluster, and returns its output.
+
+        Bytes that are not UTF-8 pass in both directions as with `errors="surrogateescape"`.
+        """
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
         environment["WEIR_BOOTSTRAP"] = self.bootstrap_servers
         command = [self._binary, *(os.fspath(it) for it in arguments)]
-        result = subprocess.run(command, input=input, env=environment, capture_output=True, encoding="utf-8")
+        data = input.encode(errors="surrogateescape")
+        result = subprocess.run(command, input=data, env=environment, capture_output=True)
         if result.returncode != 0:
-            raise WeirError(result.stderr.strip())
-        return result.stdout
+            raise WeirError((result.stderr + result.stdout).decode(errors="replace").strip())
+        return result.stdout.decode(errors="surrogateescape")
 
     def stop(self) -> None:
         """Stops the node and deletes its data. A second call does nothing."""
@@ -98,9 +102,9 @@ class Weir:
         return line
 
 
-def _format(value: object) -> str:
+def _format(name: str, value: object) -> str:
     if isinstance(value, (list, tuple)):
-        return ",".join(map(_format, value))
+        return (";" if name == "super.users" else ",").join(_format(name, item) for item in value)
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
