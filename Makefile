@@ -5,9 +5,12 @@ SEEDS ?= 50
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
 FROM ?= a5a8a259
+NATIVE_ARCH := $(subst x86_64,amd64,$(subst aarch64,arm64,$(shell uname -m)))
+ARCH = $(NATIVE_ARCH)
+CROSS_ARCH = $(filter-out $(NATIVE_ARCH),$(ARCH))
 
 ##@ Build and run
-.PHONY: help run demo examples build deps install package package-profiled clean-data
+.PHONY: help run demo examples build build-arm64 deps install package package-profiled clean-data
 
 help: ## list the targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -25,16 +28,21 @@ examples: build ## run and check the examples
 build: deps ## build target/release/weir
 	cargo build --release --locked -p tools
 
+build-arm64: ## cross-compile weir for arm64 in target/arm64
+	@tools/deps.sh arm64
+	tools/package/arm64.sh cargo build -p tools
+
 deps: ## install missing system packages
 	@tools/deps.sh
 
 install: build ## install the stripped binary under PREFIX=/usr/local
 	install -D --strip target/release/weir $(DESTDIR)$(PREFIX)/bin/weir
 
-package: build ## build a tarball, a Debian package, a wheel and two container images in target/package
-	tools/package/package.sh
+package: build$(CROSS_ARCH:%=-%) ## build a tarball, a Debian package, a wheel and two container images in target/package; ARCH=arm64 cross-compiles
+	$(if $(CROSS_ARCH),WEIR_BINARY="$$(tools/package/arm64.sh binary)") tools/package/package.sh
 
 package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice
+	$(if $(CROSS_ARCH),$(error a profiled build cannot be cross-compiled; run `make package ARCH=$(ARCH)`))
 	tools/package/profiled_build.sh
 	WEIR_BINARY="$(CURDIR)/target/profiled/release/weir" tools/package/package.sh
 
@@ -69,7 +77,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
 
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
@@ -142,6 +150,14 @@ differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000
 k8s: build test-deps ## test the chart on a real Kubernetes under load, or only SCENARIO=scales (needs root; the first run installs Kubernetes)
 	@tests/k8s/tools.sh cluster
 	cargo test --release --locked --workspace --test kubernetes -- --ignored --nocapture --test-threads 1 $(SCENARIO)
+
+images: package test-deps ## run the images and the steps of Testcontainers on the containerd of `make k8s` (needs root)
+	@tests/k8s/tools.sh cluster
+	tests/k8s/images.sh
+
+arm64: build build-arm64 test-deps ## test the protocol and storage on emulated arm64, and move data between the architectures
+	tests/arm64.sh crates
+	tests/arm64.sh data
 
 kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"

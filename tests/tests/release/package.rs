@@ -97,6 +97,9 @@ fn each_package_serves_a_client_away_from_the_checkout() {
     let packages = Packages::make();
     let dir = packages.empty_dir("tarball");
     run(Command::new("tar").arg("-xzf").arg(packages.file(".tar.gz")).arg("-C").arg(&dir));
+    // An entry "./" would change the owner and the mode of the current directory.
+    let entries = run(Command::new("tar").arg("-tzf").arg(packages.file(".tar.gz")));
+    assert!(entries.lines().all(|name| name.starts_with("weir-")), "{entries}");
     let top = std::fs::read_dir(&dir).unwrap().next().unwrap().unwrap().path();
     serves("the tarball", || Command::new(top.join("bin/weir")), &packages.empty_dir("tarball-data"));
 
@@ -118,6 +121,7 @@ fn each_package_serves_a_client_away_from_the_checkout() {
         || Command::new(dir.join("usr/bin/weir")),
         &packages.empty_dir("debian-data"),
     );
+    packages_require_the_cpp_library(&packages);
     wheel_runs_tests(&packages);
     image_serves_testcontainers(&packages);
     image_serves(&packages);
@@ -125,6 +129,21 @@ fn each_package_serves_a_client_away_from_the_checkout() {
     // Helm looks for it by this name.
     assert!(chart.lines().any(|name| name == "weir/Chart.yaml"), "{chart}");
     assert!(std::fs::metadata(packages.file(".oci.tar")).unwrap().len() < IMAGE_BYTES_MAX);
+}
+
+fn packages_require_the_cpp_library(packages: &Packages) {
+    let number_after = |text: &str, prefix: &str| -> u32 {
+        let digits =
+            text.split(prefix).skip(1).filter_map(|it| it.split(|c: char| !c.is_ascii_digit()).next());
+        digits.filter_map(|it| it.parse().ok()).max().unwrap_or_else(|| panic!("no {prefix} in {text}"))
+    };
+    let needed = number_after(&run(Command::new("objdump").arg("-p").arg(weir_binary())), "GLIBCXX_3.4.");
+    let depends = run(Command::new("dpkg-deb").arg("-f").arg(packages.file(".deb")).arg("Depends"));
+    let gcc = number_after(&depends, "libstdc++6 (>= ");
+    let policy = number_after(&packages.file(".whl").to_string_lossy(), "manylinux_2_");
+    for (symbols, gcc_min, policy_min) in [(29, 11, 34), (30, 12, 35), (31, 13, 39), (33, 14, 39)] {
+        assert!(needed < symbols || (gcc >= gcc_min && policy >= policy_min), "{needed}: {gcc}, {policy}");
+    }
 }
 
 /// Installs the wheel into a new environment, which takes the other packages from that of the manual.
@@ -140,7 +159,7 @@ fn wheel_runs_tests(packages: &Packages) {
         PATH=/missing venv/bin/python -m pytest --quiet test_*.py"#,
         packages.file(".whl").display()
     ));
-    assert!(output.contains("7 passed"), "{output}");
+    assert!(output.contains("10 passed"), "{output}");
 }
 
 fn image_serves_testcontainers(packages: &Packages) {
@@ -157,8 +176,9 @@ fn image_serves_testcontainers(packages: &Packages) {
         command.arg(module).arg(&files).args(values.map(|value| value.as_str().unwrap()));
         runtimes::output(command, b"")
     };
-    for module in "java-apache java-confluent java-zookeeper python python-kraft go node node-sasl".split(' ')
-    {
+    let modules =
+        "java-apache java-confluent java-zookeeper python python-kraft go node node-sasl own-settings";
+    for module in modules.split(' ') {
         let output = start(module);
         assert!(output.code == 0 && output.out == "hello\n", "{module}: {output:?}");
     }
