@@ -27,7 +27,7 @@ def test_each_test_has_its_own_cluster_and_settings(weir, weir_settings, monkeyp
 
 def test_run_keeps_every_byte(weir):
     value = b"a\rb\xc8\x01\n".decode(errors="surrogateescape")
-    weir.run("produce", "raw", input=value)
+    weir.run("produce", "raw", "--raw", input=value)
     assert weir.run("consume", "raw", "--from", "earliest", "--exit-at-end") == value
 
 
