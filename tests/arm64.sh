@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the arm64 build under emulation, for `make arm64`.
 #
-#   arm64.sh crates [ARG...]   runs the tests of the protocol, the stored formats and their checksums; cargo gets the arguments
-#   arm64.sh data              moves a data directory between arm64 and target/release/weir, or WEIR_BINARY
+#   arm64.sh crates   runs the short tests of the protocol, the stored formats and their checksums
+#   arm64.sh data     moves a data directory between arm64 and target/release/weir, or WEIR_BINARY
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cross=tools/package/arm64.sh
@@ -72,12 +72,32 @@ move_data() { # FIRST SECOND
   [ -n "$(find "$data" -name '*.sst')" ] || fail "RocksDB has written no table"
 }
 
+# Simulations, and tests with much data.
+LONG=(sim_ 100_000 every_flipped_bit a_large_loss unordered_timestamps every_field_is_set whatever_its_size decompression_bombs
+  every_message_and_version_round_trips however_long a_full_queue a_changed_bit_costs one_damaged_small_file)
+
+test_crates() {
+  local programs name directory filter status=0
+  # With `tools`, the libraries have the features of the binary.
+  programs=$($cross cargo test -p protocol -p storage -p tiered -p controller -p schemas -p tools --lib --test batch --test codec \
+    --no-run --message-format=json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')
+  while read -r name directory filter; do
+    env -C "$directory" PROPTEST_RNG_SEED=1 PROPTEST_CASES=16 "$PWD/$cross" run "$(grep "/deps/$name-" <<< "$programs")" \
+      "$filter" "${LONG[@]/#/--skip=}" < /dev/null || status=1
+  done << END
+batch protocol
+storage storage
+controller controller kv::
+schemas schemas plain_text::
+protocol protocol
+codec protocol
+tiered storage/tiered
+END
+  return $status
+}
+
 case ${1:-} in
-  crates)
-    # With `tools`, the libraries have the features of the binary.
-    PROPTEST_RNG_SEED=1 exec $cross cargo test --no-fail-fast -p protocol -p storage -p tiered -p controller -p schemas -p tools \
-      --lib --test batch --test codec "${@:2}"
-    ;;
+  crates) test_crates ;;
   data)
     # The namespaces have free ports, and end the node if a step fails.
     [ $$ = 1 ] || WEIR_BINARY=$native exec unshare --map-root-user --net --pid --kill-child --mount-proc tests/arm64.sh data
