@@ -85,8 +85,8 @@ fn a_delivery_takes_over_from_a_group_in_a_directory_with_special_characters() {
     let addresses = read_addresses(&mut node);
     let (cli, directory) = (cli(&addresses), addresses["directory"].as_str().unwrap());
     let warns = |name: &str| {
-        let mut create = cli.command(&format!("delivery create {name} -t orders --from group:g --to"));
-        let output = create.arg(format!("file://{directory}/deliveries/{name}")).output().unwrap();
+        let mut create = cli.command(&format!("delivery create {name} -t orders --from group:g"));
+        let output = create.arg(format!("--to=file://{directory}/deliveries/{name}")).output().unwrap();
         (stdout(&output) + &*String::from_utf8_lossy(&output.stderr)).contains("group g still has members")
     };
     cli.run("produce orders --value {}").out();
