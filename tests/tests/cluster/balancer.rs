@@ -138,6 +138,8 @@ fn the_replicas_of_a_destroyed_node_are_replaced_without_a_command() {
     }
     writer.assert_nothing_is_lost(&cli, "t");
     assert_eq!(copies(&nodes), replicas_on(&before, 1));
+    // The balancer notices the end of a move in its next round.
+    WAIT.until("a finished move is audited", || !audited(&nodes, "FinishMove").is_empty());
     assert_eq!(audited(&nodes, "FinishMove")[0]["reason"], "broker 1 is lost");
 
     nodes[3].kill();
