@@ -38,7 +38,17 @@ impl Outcome {
 
 /// Sends one compressed batch to partition 0. Repeats it only if the node does not lead that partition yet.
 fn produce_with(node: &Node, topic: &str, values: &[Vec<u8>], headers: &[RecordHeader]) -> Outcome {
-    let mut batch = BatchBuilder::new(BatchOptions { compression: Compression::Zstd, ..Default::default() });
+    produce_as(BatchOptions::default(), node, topic, values, headers)
+}
+
+fn produce_as(
+    options: BatchOptions,
+    node: &Node,
+    topic: &str,
+    values: &[Vec<u8>],
+    headers: &[RecordHeader],
+) -> Outcome {
+    let mut batch = BatchBuilder::new(BatchOptions { compression: Compression::Zstd, ..options });
     for value in values {
         batch.append(0, None, Some(value), headers);
     }
@@ -215,13 +225,13 @@ fn each_replica_validates_the_batches_that_it_sends_through_the_bucket() {
     for node in &nodes {
         node.wait_for_leader("t", "three in sync", |(_, isr)| isr == 3);
         let valid = [framed(id, b"\x02")];
-        WAIT.until_value(
-            "the node knows the schema",
-            || produce(node, "t", &valid),
-            |it| *it == Outcome::Written,
-        );
+        // Without sequences, only the batches that reach the client's own entry would use the bucket.
+        let producer_id = protocol::ids::ProducerId(node.port.into());
+        let options = BatchOptions { producer_id, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+        let write = |values: &[Vec<u8>]| produce_as(options, node, "t", values, &[]);
+        WAIT.until_value("the node knows the schema", || write(&valid), |it| *it == Outcome::Written);
         for invalid in [framed(id + 1, b"\x02"), framed(id, b"\xff")] {
-            assert!(matches!(produce(node, "t", &[valid[0].clone(), invalid]), Outcome::Invalid(1, _)));
+            assert!(matches!(write(&[valid[0].clone(), invalid]), Outcome::Invalid(1, _)));
         }
         assert!(node.sample("weir_replication_bytes_total{path=\"bucket\"}") > Some(0.0));
     }
