@@ -32,8 +32,9 @@ impl Produce<'_> {
     fn is_left_behind(&self, target: &Target, records: &[u8]) -> bool {
         self.broker.parcels.was_used()
             && self.image.features.has_weir_formats_3()
-            && target.partition.is_former_entry()
+            // Idempotent batches are decided without the partition's lock.
             && (self.acks == 0 || (lacks_sequence(records) && target.partition.is_in_isr()))
+            && target.partition.is_former_entry()
     }
 
     /// Whether the producer's next batch may go to another broker, and overtake this one while it waits for the bucket.
