@@ -5,7 +5,7 @@
 //!   Available ------------> Acquired ------------> Acknowledged
 //!       ^                    |    |     reject, or the last delivery ends
 //!       +--------------------+    +--------------> (Archiving -->) Archived
-//!        release, lock time-out                    only with a dead-letter queue
+//!        release, lock time-out                    only with a dead-letter topic
 //! ```
 //! Changes apply immediately and are never rolled back. The caller writes them to the share coordinator, and confirms
 //! an acknowledgement only after that. Acquisitions are not written. Times are milliseconds of a monotonic clock.
@@ -30,7 +30,7 @@ use ranges::Ranges;
 pub use settings::{DeliverySettings, OffsetReset};
 pub use stored::Version;
 
-/// Why a record goes to the dead-letter queue. The numbers are stored.
+/// Why a record goes to the dead-letter topic. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     Rejected = 1,
@@ -48,7 +48,7 @@ pub enum RecordState {
         member: Str,
         until_ms: i64,
     },
-    /// Waits to be written to the dead-letter queue.
+    /// Waits to be written to the dead-letter topic.
     Archiving(Cause),
     Acknowledged,
     Archived,
@@ -107,7 +107,7 @@ pub struct Remainder {
     pub first_due: i64,
 }
 
-/// Records to write to the dead-letter queue.
+/// Records to write to the dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetters {
     pub offsets: Range<i64>,
@@ -222,7 +222,7 @@ impl SharePartition {
         skipped
     }
 
-    /// The records for the dead-letter queue. A record is listed only when its state is stored, so that no later leader
+    /// The records for the dead-letter topic. A record is listed only when its state is stored, so that no later leader
     /// delivers a record that is in the queue.
     pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetters> {
         self.ranges.iter().filter_map(|(offsets, delivery)| match delivery.state {

@@ -31,7 +31,7 @@ pub struct Broken {
     pub shares_records_twice: bool,
     /// A leader confirms acknowledgements before the share coordinator has stored them.
     pub acknowledges_before_write: bool,
-    /// A record is archived although the write to the dead-letter queue failed.
+    /// A record is archived although the write to the dead-letter topic failed.
     pub drops_dead_letters: bool,
     /// The share coordinator accepts writes from former leaders.
     pub ignores_share_epochs: bool,

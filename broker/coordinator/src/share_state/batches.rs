@@ -16,7 +16,7 @@ pub struct StateBatch {
     pub last_offset: i64,
     pub delivery_state: i8,
     pub delivery_count: i16,
-    /// Why the records go to the dead-letter queue, or 0. It is stored in a tagged field that Kafka ignores.
+    /// Why the records go to the dead-letter topic, or 0. It is stored in a tagged field that Kafka ignores.
     pub cause: i8,
 }
 

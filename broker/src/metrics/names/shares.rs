@@ -20,18 +20,18 @@ pub(crate) const SHARE_ACKNOWLEDGED: Name =
     counter("kafka_server_sharegroupmetrics_recordacknowledgements_total", "Acknowledged records, by type.");
 pub(crate) const DEAD_LETTER_RECORDS: Name = counter(
     "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_count",
-    "Records written to the dead-letter queue.",
+    "Records written to the dead-letter topic.",
 );
 pub(crate) const DEAD_LETTER_WRITES: Name = counter(
     "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests_total",
-    "Attempts to write to the dead-letter queue.",
+    "Attempts to write to the dead-letter topic.",
 );
 pub(crate) const DEAD_LETTER_FAILED_WRITES: Name = counter(
     "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total",
-    "Failed attempts to write to the dead-letter queue.",
+    "Failed attempts to write to the dead-letter topic.",
 );
 pub const DEAD_LETTERS_PENDING: Name =
-    gauge("weir_share_dead_letters_pending", "Records that wait to be written to the dead-letter queue.");
+    gauge("weir_share_dead_letters_pending", "Records that wait to be written to the dead-letter topic.");
 pub(crate) const SHARE_LOST_RECORDS: Name = counter(
     "weir_share_lost_records_total",
     "Records that were deleted before the group had processed them.",

@@ -205,7 +205,7 @@ impl QueueTask {
                 topic = %queue.partition.topic,
                 partition = queue.key.partition,
                 reason,
-                "cannot write to the dead-letter queue; retrying"
+                "cannot write to the dead-letter topic; retrying"
             );
         }
     }
@@ -213,7 +213,7 @@ impl QueueTask {
     /// Writes as many of the letters as fit one batch. An error comes with the name of the topic.
     async fn write_and_archive(&self, letters: &[DeadLetters]) -> Result<(), (String, WriteError)> {
         let (queue, settings) = (&self.queue, self.settings());
-        // If the operator has turned the dead-letter queue off, all records are archived without a write.
+        // If the operator has turned the dead-letter topic off, all records are archived without a write.
         let mut end = i64::MAX;
         if let Some(topic) = &settings.dead_letter_topic {
             let written =

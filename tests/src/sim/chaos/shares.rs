@@ -5,7 +5,7 @@
 //!
 //! | seeds | |
 //! |---|---|
-//! | `/ 2 % 4` | for a quarter of the seeds, the group has no dead-letter queue |
+//! | `/ 2 % 4` | for a quarter of the seeds, the group has no dead-letter topic |
 //! | `/ 4 % 2` | released records wait for a back-off |
 
 use std::sync::Arc;

@@ -13,13 +13,13 @@ use crate::sim::findings::Findings;
 
 pub const HELD_TWICE: &str = "two members hold a record";
 pub const DELIVERED_AFTER_END: &str = "a record was delivered after its confirmed accept or reject";
-pub const LOST: &str = "a record was neither accepted nor written to the dead-letter queue";
+pub const LOST: &str = "a record was neither accepted nor written to the dead-letter topic";
 const TOO_MANY_DELIVERIES: &str = "a delivery count exceeds the limit";
 
 pub const ACCEPTED: &str = "a record was accepted";
 pub const REDELIVERED: &str = "a record was delivered again";
 pub const RENEWED: &str = "a lock was renewed";
-pub const DEAD_LETTER: &str = "a record reached the dead-letter queue";
+pub const DEAD_LETTER: &str = "a record reached the dead-letter topic";
 
 /// Partition and offset.
 pub(super) type RecordId = (i32, i64);
@@ -98,7 +98,7 @@ impl Ledger {
         }
     }
 
-    /// Checks a record below the start offset of a group that has a dead-letter queue.
+    /// Checks a record below the start offset of a group that has a dead-letter topic.
     pub(super) fn ended(&mut self, record: RecordId, is_dead_letter: bool) {
         if is_dead_letter {
             self.findings.count(DEAD_LETTER);

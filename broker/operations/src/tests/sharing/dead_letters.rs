@@ -1,4 +1,4 @@
-//! Tests the dead-letter queue.
+//! Tests the dead-letter topic.
 
 use protocol::batch::{Compression, RecordHeader};
 use protocol::messages::FeatureLevelRecord;
