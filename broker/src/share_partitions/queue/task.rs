@@ -205,7 +205,7 @@ impl QueueTask {
                 topic = %queue.partition.topic,
                 partition = queue.key.partition,
                 reason,
-                "cannot write to the dead-letter topic; retrying"
+                "cannot write to the dead-letter queue; retrying"
             );
         }
     }
