@@ -39,10 +39,13 @@ fn call(node: &Node, key: ApiKey, request: Json) -> Json {
     response
 }
 
+fn describe(node: &Node) -> Json {
+    call(node, ApiKey::StreamsGroupDescribe, json!({"groupIds": ["app"]}))["groups"][0].take()
+}
+
 /// Waits until the group is stable and has no warm-up tasks. Returns the assignments of its members, sorted.
 fn await_balance(node: &Node, members: usize) -> Vec<String> {
-    let describe =
-        || call(node, ApiKey::StreamsGroupDescribe, json!({"groupIds": ["app"]}))["groups"][0].take();
+    let describe = || describe(node);
     let assignments = |group: &Json| -> Vec<Json> {
         group["members"].as_array().unwrap().iter().map(|member| member["assignment"].clone()).collect()
     };
@@ -112,7 +115,13 @@ fn streams_group_serves_older_clients() {
 #[test]
 #[ignore = "make frameworks"]
 fn application_changes_its_protocol_and_restarts_a_static_instance() {
-    let (node, mut inputs) = (start_node(&["group.streams.num.standby.replicas=1"]), Inputs::new());
+    let node = start_node(&[
+        "group.streams.num.standby.replicas=1",
+        // The tasks stay only during the session, and on a busy machine a restart takes longer than the default.
+        "group.streams.session.timeout.ms=600000",
+        "group.streams.max.session.timeout.ms=600000",
+    ]);
+    let mut inputs = Inputs::new();
     let classic = start_instance(&node, None, "first", &["group.protocol=classic"]);
     process_more(&node, &mut inputs);
     stop(classic);
@@ -122,9 +131,11 @@ fn application_changes_its_protocol_and_restarts_a_static_instance() {
     let (first, second) = (start_instance(&node, None, "first", &[]), start_static());
     let before = await_balance(&node, 3);
     process_more(&node, &mut inputs);
+    let epoch = describe(&node)["groupEpoch"].as_i64().unwrap();
     stop(second);
     let second = start_static();
     process_more(&node, &mut inputs);
+    assert_eq!(describe(&node)["groupEpoch"], epoch, "the restart caused a rebalance");
     assert_eq!(await_balance(&node, 3), before);
     [first, second].into_iter().for_each(stop);
 }
