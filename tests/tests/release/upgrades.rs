@@ -163,10 +163,12 @@ fn open(release: &Path, kind: &Kind) {
         let folder = format!("node-{}", node.id());
         unpack(&archive(release, kind), Some(&folder), node.dir.path());
     }
+    let mut stored_level = None;
     for start in ["first", "second"] {
         Node::launch_all(&mut nodes);
         let mut found = contents(&nodes[0]);
-        if start == "second" {
+        let stored_level = *stored_level.get_or_insert_with(|| weir_version(&nodes[0]));
+        if start == "second" && stored_level < 3 {
             take_balancer_mode(&mut found);
         }
         assert_eq!(found, expected, "{what}, after its {start} start");
@@ -178,7 +180,7 @@ fn open(release: &Path, kind: &Kind) {
             }
         }
         if start == "first" {
-            finalize(&nodes[0]);
+            finalize(&nodes[0], stored_level);
         } else if kind.is_tiered {
             let restored = nodes[0].weir(&["topic", "restore", "tiered-gone"]);
             assert!(restored.status.success(), "{what}: {restored:?}");
@@ -198,14 +200,22 @@ fn take_balancer_mode(contents: &mut Value) {
     assert!(!modes.is_empty() && modes.iter().all(|row| row["value"] == "propose"), "{modes:?}");
 }
 
+fn weir_version(node: &Node) -> i64 {
+    let output = weir(&node.bootstrap(), "cluster features -o json").out();
+    let levels: Value = serde_json::from_str(&output).expect("JSON");
+    let rows = levels["features"].as_array().expect("rows");
+    let row = rows.iter().find(|row| row["feature"] == "weir.version").expect("the node supports it");
+    row["finalized"].as_i64().unwrap_or(0)
+}
+
 /// Raises the feature levels as an operator does after an upgrade, and lowers `transaction.version` again.
-fn finalize(node: &Node) {
+fn finalize(node: &Node, stored_level: i64) {
     let latest = format!("metadata.version={}", metadata::MetadataVersion::LATEST.level());
-    for level in
-        [&latest, "weir.version=2", "weir.version=3", "transaction.version=2", "transaction.version=1"]
-    {
+    let weir_levels = (stored_level.max(2)..=3).map(|level| format!("weir.version={level}"));
+    let transaction_levels = [2, 1].map(|level| format!("transaction.version={level}"));
+    for level in std::iter::once(latest).chain(weir_levels).chain(transaction_levels) {
         // A controller may not have registered the features of this release yet.
-        let set = || node.weir(&["cluster", "features", "set", level]);
+        let set = || node.weir(&["cluster", "features", "set", &level]);
         WAIT.until_value(&format!("{level} is set"), set, |output| output.status.success());
     }
 }
