@@ -41,9 +41,10 @@ install: build ## install the stripped binary under PREFIX=/usr/local
 package: build$(CROSS_ARCH:%=-%) ## build a tarball, a Debian package, a wheel and two container images in target/package; ARCH=arm64 cross-compiles
 	$(if $(CROSS_ARCH),WEIR_BINARY="$$(tools/package/arm64.sh binary)") tools/package/package.sh
 
-package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice
+package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice, and tests the packages
 	$(if $(CROSS_ARCH),$(error a profiled build cannot be cross-compiled; run `make package ARCH=$(ARCH)`))
 	tools/package/profiled_build.sh
+	CARGO_TARGET_DIR="$(CURDIR)/target/profiled" cargo test --release --locked --workspace --test release -- package:: ephemeral::
 	WEIR_BINARY="$(CURDIR)/target/profiled/release/weir" tools/package/package.sh
 
 clean-data: ## delete the data of `make run`
