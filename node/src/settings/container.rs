@@ -57,8 +57,11 @@ pub(super) fn translate(
     log_dirs_of_kafka: Option<&str>,
 ) -> Result<(), ContainerError> {
     let mut setup = Setup { settings, environment, root, used: Default::default() };
+    if setup.settings.no_file || log_dirs_of_kafka.is_some() {
+        storage::use_mounted_volume(&mut setup, log_dirs_of_kafka);
+    }
     if setup.settings.no_file {
-        storage::translate(&mut setup, log_dirs_of_kafka)?;
+        storage::translate(&mut setup)?;
         listeners::translate(&mut setup);
     }
     key_stores::translate(&mut setup)?;

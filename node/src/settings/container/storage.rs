@@ -17,9 +17,7 @@ const APACHE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
-/// `of_kafka` is `log.dirs` as a variable or a mounted file of a Kafka image sets it.
-pub(super) fn translate(setup: &mut Setup<'_>, of_kafka: Option<&str>) -> Result<(), ContainerError> {
-    use_mounted_volume(setup, of_kafka);
+pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     let mut dirs = setup.list("log.dirs", setup.value("log.dir").unwrap_or("weir-data"));
     dirs.extend(setup.value("metadata.log.dir").map(str::to_owned));
     let stored_id = dirs.iter().find_map(|dir| stored_cluster_id(setup, dir));
@@ -50,8 +48,9 @@ fn stored_cluster_id(setup: &Setup<'_>, dir: &str) -> Option<String> {
     exists(&file).then(|| id.map(|property| property.value).unwrap_or_default())
 }
 
-/// The default of Weir's image must not keep the data off the volume that was mounted for Kafka.
-fn use_mounted_volume(setup: &mut Setup<'_>, of_kafka: Option<&str>) {
+/// The default of Weir's image must not keep the data off a mounted volume.
+/// `of_kafka` is `log.dirs` as a config file or a variable of a Kafka image sets it.
+pub(super) fn use_mounted_volume(setup: &mut Setup<'_>, of_kafka: Option<&str>) {
     if setup.value("log.dirs") != Some(IMAGE_DIR)
         || !setup.is_from("log.dirs", "WEIR_")
         || of_kafka == Some(IMAGE_DIR)

@@ -113,6 +113,25 @@ fn data_goes_to_the_volume_that_was_mounted_for_kafka() {
 }
 
 #[test]
+fn the_data_directory_of_a_given_config_file_is_used_or_a_note_says_why_not() {
+    let read = |files: &[(&str, &str)], config: &str| {
+        let container = Container::with(&[files, &[("own.properties", config)]].concat());
+        let root = container.0.path();
+        let variables = [("WEIR_CONTAINER", "true"), ("WEIR_LOG_DIRS", "/var/lib/weir")];
+        let environment = variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings =
+            Settings::read_under(root, Some(&root.join("own.properties")), environment, &[]).unwrap();
+        format!("{} with {} notes", settings.values["log.dirs"], settings.notes.len())
+    };
+    let volume = ("data/x", "");
+    assert_eq!(read(&[volume], "log.dirs=/data"), "/data with 0 notes");
+    assert_eq!(read(&[volume], "log.dir=/data"), "/data with 0 notes");
+    assert_eq!(read(&[], "log.dirs=/data"), "/var/lib/weir with 1 notes");
+    assert_eq!(read(&[volume, FORMATTED], "log.dirs=/data"), "/var/lib/weir with 1 notes");
+    assert_eq!(read(&[("bitnami/x", "")], "node.id=1"), "/var/lib/weir with 0 notes");
+}
+
+#[test]
 fn a_mounted_config_file_is_read_and_variables_override_it() {
     let container =
         Container::with(&[("mnt/shared/config/server.properties", "num.partitions=4\nnode.id=5\n")]);
