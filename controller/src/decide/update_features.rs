@@ -128,7 +128,7 @@ fn update_one(
     }
     if *name == *WEIR_VERSION && wanted < current && current >= 2 && upgrade_type != UNSAFE_DOWNGRADE {
         return Err(invalid(
-            "Nodes may have written data that earlier releases cannot read. Use an unsafe downgrade.",
+            "Nodes may have written data that earlier releases cannot read, even at a lower level.",
         ));
     }
     if *name == *METADATA_VERSION {
