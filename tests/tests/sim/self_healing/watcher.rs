@@ -75,8 +75,15 @@ impl Watcher {
             );
         }
         if let Some(target) = self.ordered.get(key) {
-            assert_eq!(target_of(after), *target, "the operator's move of {key:?} was changed");
-            if !after.is_reassigning() {
+            // Between two images, the operator's move can end and one of the balancer can start.
+            let has_ended = target.iter().all(|id| is_settled(after, id))
+                && before.removing.iter().all(|id| !is_settled(after, id));
+            let is_followed = has_ended && after.is_reassigning();
+            assert!(
+                is_followed || target_of(after) == *target,
+                "the operator's move of {key:?} was changed: {after:?}"
+            );
+            if has_ended {
                 self.ordered.remove(key);
             }
         }
