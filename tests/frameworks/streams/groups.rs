@@ -135,8 +135,9 @@ fn application_changes_its_protocol_and_restarts_a_static_instance() {
     stop(second);
     let second = start_static();
     process_more(&node, &mut inputs);
-    assert_eq!(describe(&node)["groupEpoch"], epoch, "the restart caused a rebalance");
     assert_eq!(await_balance(&node, 3), before);
+    // Without stores on disk, the instance returns with a new process id.
+    assert_eq!(describe(&node)["groupEpoch"], epoch + 1, "a member has left or joined");
     [first, second].into_iter().for_each(stop);
 }
 
