@@ -25,8 +25,9 @@ pub struct Door {
 impl Default for Door {
     fn default() -> Door {
         let module = "org.apache.kafka.common.security";
+        let without_tls = Mechanism::ALL.into_iter().filter(|it| *it != Mechanism::AwsMskIam);
         let settings = [
-            ("sasl.enabled.mechanisms", Mechanism::ALL.map(Mechanism::name).join(",")),
+            ("sasl.enabled.mechanisms", without_tls.map(Mechanism::name).collect::<Vec<_>>().join(",")),
             (
                 "plain.sasl.jaas.config",
                 format!("{module}.plain.PlainLoginModule required user_alice=\"secret\";"),
@@ -42,8 +43,12 @@ impl Default for Door {
             settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         let (protocol, users) = (SecurityProtocol::SaslPlaintext, Arc::new(NoCredentials));
         let listener = ListenerSecurity::of(&settings, protocol, users, &TokenKeys::default());
+        let mut listener = listener.expect("the settings are valid");
+        // The settings allow this mechanism only with TLS.
+        let sasl = listener.sasl.as_mut().and_then(Arc::get_mut).expect("the listener is not in use yet");
+        sasl.mechanisms.push((Mechanism::AwsMskIam, None));
         let world = World::new(1);
-        Door { host: world.host(), _world: world, listener: listener.expect("they can be used") }
+        Door { host: world.host(), _world: world, listener }
     }
 }
 
