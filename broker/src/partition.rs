@@ -48,7 +48,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
-use host::{Clock, Disk, DiskGone, Fs, Lane, Mutex};
+use host::{Clock, Disk, DiskGone, FileAccess, Fs, Lane, Mutex};
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid};
 use storage::{Log, OpenTransaction};
@@ -102,13 +102,20 @@ pub struct PartitionContext {
 pub struct Place {
     pub log_dir: PathBuf,
     pub directory_id: Uuid,
+    /// Revoked when the log is removed, because a new log may get the same path.
+    pub(crate) access: FileAccess,
+    /// Its jobs need `access`.
     disk: Disk,
 }
 
 impl Place {
-    pub fn new(dir: &Dir) -> Place {
-        let (log_dir, directory_id) = (dir.files.path().to_owned(), dir.files.directory_id());
-        Place { log_dir, directory_id, disk: dir.disk.clone() }
+    pub fn new(dir: &Dir, access: FileAccess) -> Place {
+        Place {
+            log_dir: dir.files.path().to_owned(),
+            directory_id: dir.files.directory_id(),
+            disk: dir.disk.with_access(access.clone()),
+            access,
+        }
     }
 }
 

@@ -32,9 +32,10 @@ use std::time::Duration;
 use crate::real::disk::RealDisk;
 use crate::sim::SimDisk;
 use crate::stall::Stall;
-use crate::{File, Fs, Lane};
+use crate::{File, FileAccess, Fs, Lane};
 
-/// The job has written nothing, because the node is gone or stopping, or the disk is stalled.
+/// The job has written nothing, because the node is gone or stopping, or the disk is stalled. It is also the cause
+/// of the I/O error that a job gets after [`FileAccess::revoke`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk is unavailable")]
 pub struct DiskGone;
@@ -58,7 +59,10 @@ pub(crate) trait Disks: Send + Sync {
 
 /// The queue of one directory. Cloning shares it.
 #[derive(Clone, Debug)]
-pub struct Disk(pub(crate) DiskKind);
+pub struct Disk {
+    kind: DiskKind,
+    access: Option<FileAccess>,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum DiskKind {
@@ -67,8 +71,17 @@ pub(crate) enum DiskKind {
 }
 
 impl Disk {
+    pub(crate) fn new(kind: DiskKind) -> Disk {
+        Disk { kind, access: None }
+    }
+
+    /// The same queue, for jobs that may use paths only until `access` is revoked.
+    pub fn with_access(&self, access: FileAccess) -> Disk {
+        Disk { kind: self.kind.clone(), access: Some(access) }
+    }
+
     fn stall(&self) -> &Stall {
-        match &self.0 {
+        match &self.kind {
             DiskKind::Real(disk) => disk.stall(),
             DiskKind::Sim(disk) => disk.stall(),
         }
@@ -109,10 +122,10 @@ impl Disk {
         lane: &Lane,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        if let DiskKind::Real(disk) = &self.0
+        if let DiskKind::Real(disk) = &self.kind
             && let Some(turn) = disk.begin_write_in(lane)
         {
-            return Ok(turn.run(job));
+            return Ok(turn.run(|fs| job(&fs.with_access(self.access.clone()))));
         }
         self.submit(Schedule::ShortIn(lane), job).await
     }
@@ -134,7 +147,9 @@ impl Disk {
         items: Vec<I>,
         job: impl Fn(&Fs, I) -> T + Send + Sync + 'static,
     ) -> Result<Vec<T>, DiskGone> {
-        match &self.0 {
+        let access = self.access.clone();
+        let job = move |fs: &Fs, item| job(&fs.with_access(access.clone()), item);
+        match &self.kind {
             DiskKind::Real(disk) => disk.run_each(threads, items, job).await,
             // Run sequentially, so that a seed replays exactly.
             DiskKind::Sim(disk) => {
@@ -146,7 +161,7 @@ impl Disk {
     /// Makes earlier jobs' writes to `file` durable. After one sync fails, all later syncs of this directory fail,
     /// because the kernel may have dropped the unwritten pages.
     pub async fn sync(&self, file: File) -> Result<io::Result<()>, DiskGone> {
-        match &self.0 {
+        match &self.kind {
             DiskKind::Real(disk) => disk.sync(file).await,
             DiskKind::Sim(disk) => disk.sync(file).await,
         }
@@ -157,10 +172,10 @@ impl Disk {
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        if let DiskKind::Real(disk) = &self.0
+        if let DiskKind::Real(disk) = &self.kind
             && let Some(turn) = disk.begin_read()
         {
-            return Ok(turn.run(job));
+            return Ok(turn.run(|fs| job(&fs.with_access(self.access.clone()))));
         }
         self.submit(Schedule::BesideUnlessStalled, job).await
     }
@@ -194,12 +209,13 @@ impl Disk {
         schedule: Schedule<'a>,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> DiskJob<'a, T> {
-        let job: AnyJob = Box::new(move |fs| Box::new(job(fs)));
+        let access = self.access.clone();
+        let job: AnyJob = Box::new(move |fs| Box::new(job(&fs.with_access(access))));
         DiskJob { result: self.submit_any(schedule, job), of_type: PhantomData }
     }
 
     fn submit_any<'a>(&'a self, schedule: Schedule<'a>, job: AnyJob) -> AnyFuture<'a> {
-        match &self.0 {
+        match &self.kind {
             DiskKind::Real(disk) => match schedule {
                 Schedule::Short => Box::pin(disk.run(job)),
                 Schedule::Slow => Box::pin(disk.run_slow(job)),

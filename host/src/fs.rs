@@ -4,8 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::real;
-use crate::sim;
+use crate::{FileAccess, real, sim};
 
 /// The largest page size of any supported machine.
 const PAGE_BYTES_MAX: u64 = 64 << 10;
@@ -24,7 +23,10 @@ pub enum OpenMode {
 
 /// The file system of a node.
 #[derive(Clone, Debug)]
-pub struct Fs(pub(crate) FsKind);
+pub struct Fs {
+    kind: FsKind,
+    access: Option<FileAccess>,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum FsKind {
@@ -59,14 +61,29 @@ impl Drop for LockGuard {
 
 macro_rules! either {
     ($self:expr, $real:expr, $sim:ident => $simulated:expr) => {
-        match &$self.0 {
+        $self.unless_revoked(|| match &$self.kind {
             FsKind::Real => $real,
             FsKind::Sim($sim) => $simulated,
-        }
+        })
     };
 }
 
 impl Fs {
+    pub(crate) const fn new(kind: FsKind) -> Fs {
+        Fs { kind, access: None }
+    }
+
+    pub(crate) fn with_access(&self, access: Option<FileAccess>) -> Fs {
+        Fs { kind: self.kind.clone(), access }
+    }
+
+    fn unless_revoked<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match &self.access {
+            Some(access) => access.unless_revoked(operation),
+            None => operation(),
+        }
+    }
+
     pub fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         either!(self, real::fs::open(path, mode), s => s.open(path, mode))
     }
@@ -96,11 +113,11 @@ impl Fs {
 
     /// Returns true if the disk returns an error, so that the caller gets the error when it opens the file.
     pub fn exists(&self, path: &Path) -> bool {
-        either!(self, path.try_exists().unwrap_or(true), s => s.exists(path))
+        either!(self, path.try_exists(), s => Ok(s.exists(path))).unwrap_or(true)
     }
 
     pub fn is_dir(&self, path: &Path) -> bool {
-        either!(self, path.is_dir(), s => s.is_dir(path))
+        either!(self, Ok(path.is_dir()), s => Ok(s.is_dir(path))).unwrap_or(false)
     }
 
     /// Makes the names in a directory durable.
@@ -144,7 +161,7 @@ impl Fs {
     /// Keeps a few megabytes allocated in an empty file of `dir`, and frees them if the disk is full. A node can then
     /// still start and delete records. Simulated disks have no such file.
     pub fn adjust_ballast(&self, dir: &Path) {
-        if matches!(self.0, FsKind::Real) {
+        if matches!(self.kind, FsKind::Real) {
             // Some file systems cannot allocate ahead.
             let _ = real::fs::adjust_ballast(dir);
         }

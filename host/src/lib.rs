@@ -12,6 +12,7 @@ mod backoff;
 mod clock;
 mod disk;
 mod entropy;
+mod file_access;
 mod fs;
 mod mutex;
 mod net;
@@ -33,6 +34,7 @@ pub use backoff::Backoff;
 pub use clock::{Clock, Elapsed, Instant};
 pub use disk::{Disk, DiskGone, DiskJob, is_transient, lasting};
 pub use entropy::Entropy;
+pub use file_access::FileAccess;
 pub use fs::{File, Fs, LockGuard, OpenMode};
 pub use mutex::Mutex;
 pub use net::{

@@ -344,7 +344,8 @@ mod tests {
         };
         let id = PartitionId { topic_id: Uuid(1), partition: 0 };
         let metrics = Metrics::new(host).topic("t");
-        let place = Place { log_dir: dir, directory_id: Uuid(2), disk: disk.clone() };
+        let place =
+            Place { log_dir: dir, directory_id: Uuid(2), access: Default::default(), disk: disk.clone() };
         let new = Partition::new(id, Str::from("t"), place, context, metrics, log);
         let (partition, registered) = (
             Arc::new(new),

@@ -289,7 +289,8 @@ impl Partition {
         let mut new = self.settle(fs, copy, &log, unique, now_ms)?;
         new.succeed(&log);
         *log = new;
-        *self.place.write().expect("no code that holds this lock panics") = Arc::new(Place::new(&to));
+        let place = Place::new(&to, self.place().access.clone());
+        *self.place.write().expect("no code that holds this lock panics") = Arc::new(place);
         let mut state = self.state();
         state.checkpoint.future_log_dir = None;
         // These files are removed with the old directory.

@@ -26,7 +26,8 @@ impl Partition {
 
     fn cache_dir(&self) -> CacheDir {
         let place = self.place();
-        CacheDir { path: place.log_dir.clone(), disk: place.disk.clone() }
+        // All logs share the cache, so its jobs continue after this log is removed.
+        CacheDir { path: place.log_dir.clone(), disk: place.disk.with_access(host::FileAccess::default()) }
     }
 
     /// Runs `job` on the block at `from`, which returns its result and the offset up to which it has read. The result

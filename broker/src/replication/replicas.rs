@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use host::{Fs, Host, Map};
+use host::{FileAccess, Fs, Host, Map};
 use metadata::configs::ResourceType;
 use metadata::{Changes, Image, Topic};
 use protocol::config::Configs;
@@ -367,7 +367,8 @@ impl Replicas {
                 opened => opened?,
             };
             let Assignment { id, topic, registration } = opening.assigned;
-            let (of_topic, place) = (metrics.topic(&topic), Place::new(&job_dir));
+            let of_topic = metrics.topic(&topic);
+            let place = Place::new(&job_dir, FileAccess::default());
             let partition = Partition::new(id, topic, place, context.clone(), of_topic, log);
             partition.update_settings(opening.settings);
             partition.apply(fs, &registration);

@@ -45,7 +45,7 @@ use crate::spawn::Ends;
 use crate::stall::Stall;
 use crate::{Disk, DiskGone, File, Fs, Mutex};
 
-const FS: Fs = Fs(FsKind::Real);
+const FS: Fs = Fs::new(FsKind::Real);
 /// A job or sync of this duration shows that the disk is slow.
 const SLOW_FROM: Duration = Duration::from_millis(100);
 /// The jobs, and the syncs, that wait for a slow disk at the same time.
@@ -430,6 +430,6 @@ impl Disks for RealDisks {
     fn disk(&self, dir: &Path) -> Disk {
         let mut queues = self.queues.lock();
         let new = || RealDisk::watched_by(&self.watchdog, self.on_panic);
-        Disk(DiskKind::Real(queues.entry(dir.to_owned()).or_insert_with(new).clone()))
+        Disk::new(DiskKind::Real(queues.entry(dir.to_owned()).or_insert_with(new).clone()))
     }
 }

@@ -98,7 +98,7 @@ impl Disks for Arc<SimDisks> {
         let mut queues = self.queues.lock();
         let new = || Arc::new(Directory { path: dir.to_owned(), ..Directory::default() });
         let dir = Arc::clone(queues.entry(dir.to_owned()).or_insert_with(new));
-        Disk(DiskKind::Sim(SimDisk { node: Arc::clone(self), dir }))
+        Disk::new(DiskKind::Sim(SimDisk { node: Arc::clone(self), dir }))
     }
 }
 
@@ -229,7 +229,7 @@ impl SimDisks {
     }
 
     fn fs(&self) -> Fs {
-        Fs(FsKind::Sim(SimFs::new(Arc::clone(&self.disk), Arc::clone(&self.executor), self.life)))
+        Fs::new(FsKind::Sim(SimFs::new(Arc::clone(&self.disk), Arc::clone(&self.executor), self.life)))
     }
 
     /// Runs `act`, and also returns how long its syncs take.

@@ -88,3 +88,47 @@ fn the_decompressed_size_limit_stops_produce_lookups_and_compaction_until_it_is_
         }
     });
 }
+
+async fn files_of_logs(rig: &Rig, topics: &'static [&str]) -> Vec<Vec<String>> {
+    let list = move |fs: &host::Fs| {
+        topics.iter().map(|topic| fs.list(Path::new(&format!("/data/{topic}-0"))).unwrap()).collect()
+    };
+    rig.broker.host.disk(Path::new("/data")).run(list).await.unwrap()
+}
+
+/// The cleaner is working on one of the deleted logs, and the other waits for its turn.
+#[test]
+fn the_cleaner_leaves_the_successors_of_deleted_logs_untouched() {
+    const TOPICS: &[&str] = &["a", "b"];
+    let slow = [("log.cleaner.io.max.bytes.per.second", "200000"), ("log.cleaner.backoff.ms", "3600000")];
+    with_broker(&slow, async |rig: Rig| {
+        let settings = [SMALL_SEGMENTS[0], ("cleanup.policy", "compact")];
+        let mut ids = Vec::new();
+        for topic in TOPICS {
+            ids.push(rig.topic(topic, &[1], &settings).await);
+            for _ in 0..25 {
+                assert_eq!(rig.produce(topic, 1, update()).await.error_code, 0);
+            }
+        }
+        rig.set_of_all_brokers("log.cleaner.backoff.ms", "200");
+        rig.sleep(1).await;
+        for (topic, id) in TOPICS.iter().zip(ids) {
+            // A segment that has just been rolled is closed, and not yet flushed.
+            for _ in 0..10 {
+                assert_eq!(rig.produce(topic, 1, update()).await.error_code, 0);
+            }
+            rig.delete(id).await;
+            rig.topic(topic, &[1], &settings).await;
+        }
+        rig.topic("new", &[1], &settings).await;
+        rig.sleep(60).await;
+        let is_of_records = |name: &String| name.starts_with('0') || name == "cleaning";
+        let mut files = files_of_logs(&rig, &["new", "a", "b"]).await;
+        files.iter_mut().for_each(|names| names.retain(is_of_records));
+        assert!(files.iter().all(|names| *names == files[0]), "{files:#?}");
+        for topic in TOPICS {
+            let written = rig.produce(topic, 1, update()).await;
+            assert_eq!((written.error_code, written.base_offset), (0, 0));
+        }
+    });
+}

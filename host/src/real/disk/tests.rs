@@ -33,7 +33,7 @@ fn wait<T: Send>(future: impl Future<Output = T> + Send) -> T {
 }
 
 fn public(disk: &RealDisk) -> Disk {
-    Disk(DiskKind::Real(disk.clone()))
+    Disk::new(DiskKind::Real(disk.clone()))
 }
 
 fn thread_of(_: &Fs) -> ThreadId {
