@@ -13,9 +13,9 @@ mod queue;
 mod runtime;
 mod task;
 
-use coordinator::partition_of;
 use metadata::{Image, NO_LEADER};
 use protocol::InternalTopic;
+use protocol::coordinator_keys::partition_of;
 
 pub use marker::Marker;
 pub use queue::{PendingResponse, response_of};

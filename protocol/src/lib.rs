@@ -12,6 +12,7 @@ pub mod chunk;
 mod cluster_id;
 pub mod codec;
 pub mod config;
+pub mod coordinator_keys;
 mod error;
 pub mod header;
 pub mod history;
@@ -27,6 +28,7 @@ pub mod scram;
 pub mod stored_batches;
 mod text;
 pub mod text_file;
+pub mod transaction_ending;
 pub mod uuid;
 pub mod value;
 

@@ -1,7 +1,6 @@
 //! The transaction coordinator: the producers and transactions of one partition of `__transaction_state`.
 
 pub(crate) mod config;
-pub(crate) mod ending;
 pub(crate) mod operation;
 mod parked;
 mod records;

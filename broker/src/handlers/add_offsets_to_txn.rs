@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use coordinator::{Producer, partition_of};
+use coordinator::Producer;
+use protocol::coordinator_keys::partition_of;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::{Context, Operation, Reply, Resource};

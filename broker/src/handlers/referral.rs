@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::partition_of;
+use protocol::coordinator_keys::partition_of;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{InternalTopic, Str};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::probes_by_leader;
 use coordinator::share_state::StateOperation;
+use protocol::coordinator_keys::probes_by_leader;
 use protocol::{InternalTopic, Str};
 
 use super::ShareCoordinator;

@@ -10,12 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::{Ending, Producer, TopicPartition, TransactionOperation, probes_by_leader};
+use coordinator::{Producer, TopicPartition, TransactionOperation};
 use futures_util::future::join_all;
 use metadata::Image;
 use protocol::config::Value;
+use protocol::coordinator_keys::probes_by_leader;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use protocol::transaction_ending::Ending;
 use protocol::{ErrorCode, InternalTopic, Str};
 use storage::OpenTransaction;
 use wire::client::ClientSecurity;

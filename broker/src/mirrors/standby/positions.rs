@@ -4,10 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::{GroupOperation, TopicPartition, partition_of};
+use coordinator::{GroupOperation, TopicPartition};
 use futures_util::future::{join, join_all};
 use metadata::pair::objects::calls::{GroupPositions, ObjectCall, Positions, Shards, reply_in};
 use metadata::{Image, Mirror, deliveries};
+use protocol::coordinator_keys::partition_of;
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::{ClusterError, CommittedOffset};
 

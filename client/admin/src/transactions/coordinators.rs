@@ -126,7 +126,7 @@ pub async fn of_producers(
     };
     let mut found = BTreeMap::new();
     let broker_ids: Vec<i32> = before.iter().map(|leader| leader.broker_id).collect();
-    for (broker_id, probes) in coordinator::probes_by_leader(&broker_ids) {
+    for (broker_id, probes) in protocol::coordinator_keys::probes_by_leader(&broker_ids) {
         // This fails unless the broker has loaded its partitions and the user may describe any id.
         describe_at(client, broker_id, probes).await?;
         let ids = list(client, broker_id, &request).await?.into_iter().map(|listed| listed.transactional_id);

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use coordinator::Ending;
 use metadata::mirrors::TOPIC_MIRROR;
 use protocol::Str;
 use protocol::messages::describe_producers_response::ProducerState;
+use protocol::transaction_ending::Ending;
 use wire::client::NamedPartition;
 
 use super::coordinators;

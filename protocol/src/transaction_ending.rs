@@ -1,9 +1,8 @@
 //! Whether a coordinator will end a transaction that is open in a partition. If none will, the transaction is hanging.
 //! Partition leaders and the administration tools both decide with this rule.
 
-use protocol::messages::describe_transactions_response::TransactionState;
-
-use crate::TopicPartition;
+use crate::Str;
+use crate::messages::describe_transactions_response::TransactionState;
 
 /// The marker that a coordinator has yet to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +14,7 @@ pub enum Ending {
 
 impl Ending {
     /// None if the described transactional id will write no marker to the partition.
-    pub fn of(state: &TransactionState, (name, index): &TopicPartition) -> Option<Ending> {
+    pub fn of(state: &TransactionState, (name, index): &(Str, i32)) -> Option<Ending> {
         state.topics.iter().find(|topic| topic.topic == *name && topic.partitions.contains(index))?;
         match state.transaction_state.as_str() {
             "Empty" | "CompleteCommit" | "CompleteAbort" => None,
