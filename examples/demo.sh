@@ -71,11 +71,7 @@ echo '{"type": "record", "name": "Order", "fields": [
   in_background select repeat 1 weir function run select-large --topic orders --from earliest --window 2s --decode value \
     --filter '{"value": {"cents": [{"numeric": [">", 32000]}]}}' --output-topic large-orders -- "$handler" 0
   for _ in 1 2; do in_background mailers repeat 1 weir consume emails --share mailers; done
-  # On a busy machine, the worker's test of the destination can time out.
-  for attempt in 1 2 3; do
-    weir delivery create lake --topic orders --to "file://$work/lake/orders" --format parquet --interval 10s --from earliest && break
-    ((attempt < 3))
-  done
+  weir delivery create lake --topic orders --to "file://$work/lake/orders" --format parquet --interval 10s --from earliest
 } > /dev/null
 
 cat <<END

@@ -15,6 +15,7 @@ pub mod configurations;
 pub mod deliveries;
 pub mod elections;
 mod error;
+pub mod features;
 pub mod functions;
 mod grouping;
 pub mod groups;

@@ -88,10 +88,7 @@ fn restart_all(nodes: &mut [Node], binary: &Path) {
             continue;
         }
         if nodes.iter().any(|node| node.binary != weir_binary()) {
-            // On a busy machine, the old release often elects a new controller.
-            let finalize = || weir(&bootstrap, FINALIZE);
-            let output =
-                WAIT.until_value("a controller decides", finalize, |it| !it.err.contains("NOT_CONTROLLER"));
+            let output = weir(&bootstrap, FINALIZE);
             assert!(output.code == 1 && output.err.contains("weir.version"), "an old node runs: {output:?}");
         }
         let node = nodes.iter_mut().find(|node| line.starts_with(&format!("node {} ", node.id()))).unwrap();

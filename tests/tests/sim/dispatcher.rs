@@ -213,3 +213,23 @@ fn sim_workers_deliver_each_record_once_through_failures_and_changes() {
         run(seed);
     }
 }
+
+#[test]
+fn a_change_is_tested_again_if_its_worker_hangs() {
+    let layout = Layout { controllers: 1, brokers: 3, settings: SETTINGS, ..Layout::default() };
+    let cluster = Cluster::start(1, layout, Broken::default());
+    let mut scene = start(&cluster);
+    scene.await_status(|it| it.state == State::Running);
+    // The open poll of one of them receives the test.
+    scene.workers.iter().for_each(Node::pause);
+    let user = scene.user();
+    let change = Change::Alter { changes: changes(&[("tasks", "1")]), resets: false };
+    let began = cluster.world.host().clock().now();
+    let command = async move { Box::pin(requests::change(&user, "d", &change, false)).await.map(drop) };
+    let command = cluster.world.host().spawn("command", command);
+    scene.run_for(3000);
+    scene.start_worker();
+    cluster.world.block_on(LIMIT, command).unwrap().unwrap().unwrap();
+    let waited = cluster.world.host().clock().now() - began;
+    assert!(waited > admin::deliveries::TRIAL_TIME_MAX, "the first test was not lost");
+}

@@ -330,12 +330,16 @@ impl Dispatcher {
         let clock = self.context.host.clock();
         let mut result = clock.timeout(TRIAL_WAIT, &mut received).await;
         if result.is_err() {
-            if self.trials.borrow().get(&id).is_some_and(|trial| trial.order.is_some()) {
+            let is_untaken = self.trials.borrow().get(&id).is_some_and(|trial| trial.order.is_some());
+            // On a busy machine, the workers of the brokers may need longer to start.
+            if is_untaken && !self.context.runs_on_brokers {
                 return Err(Refusal::Invalid(NO_WORKER.to_owned()));
             }
             result = clock.timeout(TRIAL_TIME_MAX + TRIAL_WAIT, received).await;
         }
-        let unfinished = || Refusal::Invalid("the worker has not finished the test; try again".to_owned());
+        // The client repeats the call, because another worker may succeed.
+        let unfinished =
+            || Refusal::Unavailable("the worker has not finished the test; try again".to_owned());
         result.ok().and_then(Result::ok).ok_or_else(unfinished)?
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, check_code};
+use admin::client::Client;
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
 use protocol::Str;
@@ -76,13 +76,7 @@ async fn set(
         validate_only: dry_run,
         ..Default::default()
     };
-    let response = client.call(&request).await?;
-    check_code("no level was changed", response.error_code, response.error_message.as_ref())?;
-    // Before version 2 of the request each feature has an error of its own.
-    for result in &response.results {
-        let what = format!("feature {} was not changed", result.feature);
-        check_code(&what, result.error_code, result.error_message.as_ref())?;
-    }
+    admin::features::update(client, &request).await?;
     if dry_run {
         output.note("the change is valid; nothing was changed");
     }
