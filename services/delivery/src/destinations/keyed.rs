@@ -61,6 +61,15 @@ impl Mark {
         }
     }
 
+    /// A change in the only partition of one batch.
+    #[cfg(test)]
+    pub(super) fn at_offset(offset: i64) -> Mark {
+        let stored = serde_json::json!({
+            "history": 1, "partition": 0, "offset": offset, "row": 0, "timestamp_ms": 0, "batch_ms": 0, "is_delete": false,
+        });
+        serde_json::from_value(stored).unwrap()
+    }
+
     pub(super) fn deleting(self) -> Mark {
         Mark { is_delete: true, needs_free_key: false, ..self }
     }

@@ -207,3 +207,97 @@ impl<'a> Round<'a> {
         Ok(Some(bytes))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step(offset: i64, key: &str, operation: Operation) -> Step {
+        let mark = Mark::at_offset(offset);
+        let mark = if operation == Operation::Delete { mark.deleting() } else { mark };
+        Step {
+            record: offset as usize,
+            operation,
+            key: key.into(),
+            row: BinaryRow::default(),
+            mark,
+            version: 10,
+        }
+    }
+
+    fn versioned_table() -> Stored {
+        Stored { has_versions: true, has_positions: true, ..Stored::default() }
+    }
+
+    fn round(stored: &Stored) -> Round<'_> {
+        Round {
+            stored,
+            checks_order: true,
+            truncate: None,
+            latest: BTreeMap::new(),
+            sources: BTreeSet::new(),
+        }
+    }
+
+    /// The record, the version and the deletion flag of each row. The table has no other columns.
+    fn rows(writes: &Writes<'_>) -> Vec<(usize, u64, bool)> {
+        let version = |bytes: &[u8]| u64::from_le_bytes(bytes[1..9].try_into().unwrap());
+        writes.rows.iter().map(|(step, bytes)| (step.record, version(bytes), bytes[10] == 1)).collect()
+    }
+
+    #[test]
+    fn each_change_of_a_key_gets_a_higher_version() {
+        let steps = [
+            step(0, "a", Operation::Replace),
+            step(1, "a", Operation::Delete),
+            step(2, "b", Operation::Replace),
+        ];
+        let table = versioned_table();
+        assert_eq!(
+            rows(&round(&table).decide(&steps, false)),
+            [(0, 10, false), (1, 11, true), (2, 10, false)]
+        );
+    }
+
+    #[test]
+    fn a_repeated_batch_does_not_replace_the_later_change_that_it_has_stored() {
+        let steps = [0, 1, 2].map(|offset| step(offset, "a", Operation::Replace));
+        let table = versioned_table();
+        let latest = [("a".into(), Latest { version: 50, mark: Some(steps[1].mark), row: None })].into();
+        let writes = Round { latest, ..round(&table) }.decide(&steps, false);
+        assert_eq!(rows(&writes), [(0, 0, false), (1, 50, false), (2, 51, false)]);
+    }
+
+    #[test]
+    fn a_change_from_before_a_truncate_is_skipped() {
+        let steps = [step(0, "a", Operation::Replace), step(2, "b", Operation::Replace)];
+        let table = versioned_table();
+        let writes = Round { truncate: Some(Mark::at_offset(1)), ..round(&table) }.decide(&steps, false);
+        assert_eq!((writes.length, rows(&writes)), (2, vec![(2, 10, false)]));
+    }
+
+    #[test]
+    fn without_versions_a_deleted_key_returns_only_in_the_next_round() {
+        let steps = [
+            step(0, "a", Operation::Delete),
+            step(1, "b", Operation::Replace),
+            step(2, "a", Operation::Replace),
+        ];
+        let table = Stored::default();
+        let writes = round(&table).decide(&steps, false);
+        assert_eq!((writes.length, writes.rows.len()), (2, 1));
+        assert_eq!(writes.deletes, BTreeSet::from([&steps[0].key]));
+    }
+
+    #[test]
+    fn an_update_without_its_stored_row_is_rejected_and_can_end_the_round() {
+        let update = Operation::Update { kept: Vec::new(), overflow: None, field: "text".to_owned() };
+        let steps = [step(0, "a", update), step(1, "b", Operation::Replace)];
+        let table = versioned_table();
+        for (stops, expected) in [(false, vec![(1, 10, false)]), (true, vec![])] {
+            let writes = round(&table).decide(&steps, stops);
+            assert!(matches!(&writes.rejections[..], [(0, RowError(why))] if why.contains("text")));
+            assert_eq!(rows(&writes), expected);
+        }
+    }
+}

@@ -269,3 +269,113 @@ impl Store {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::allowed::AllowedDestinations;
+    use crate::destination::Context;
+    use crate::destinations::endpoint::Endpoint;
+    use crate::destinations::requests::Limits;
+    use crate::options::Options;
+
+    fn target(id: &str) -> Target {
+        Target { index: "i".to_owned(), id: id.to_owned() }
+    }
+
+    fn step(offset: i64, id: &str, operation: Operation) -> Step {
+        Step {
+            record: offset as usize,
+            operation,
+            target: target(id),
+            routing: None,
+            document: b"{}".to_vec(),
+            mark: Mark::at_offset(offset),
+            version: 10,
+        }
+    }
+
+    fn update() -> Operation {
+        Operation::Update { placeholders: vec!["text".to_owned()], merges: false }
+    }
+
+    /// Adds the steps to one round. It sends no request.
+    fn plan(steps: &[Step], entries: &mut Entries) -> Result<Round, RowError> {
+        let world = host::sim::World::new(1);
+        let context = Context {
+            host: world.host(),
+            name: "test".to_owned(),
+            allowed: Arc::new(AllowedDestinations::parse(&["loopback"]).unwrap()),
+            tls: None,
+            pools: Default::default(),
+            open_bucket: Arc::new(|_, _| panic!("it needs no bucket")),
+        };
+        let mut options = Options::new([("", ""); 0]);
+        let server = Server {
+            endpoint: Endpoint::open("http://127.0.0.1:1", &mut options, &context).unwrap(),
+            clock: context.host.clock().clone(),
+            limits: Limits::new(100, 1 << 20, &mut options).unwrap(),
+            has_index_from_field: false,
+        };
+        let store = Store { server, positions: None, has_routing: false, pipeline: String::new() };
+        let mut round = Round::default();
+        for step in steps {
+            entries.entry(step.target.clone()).or_default();
+            store.add(step, None, entries, &mut round)?;
+        }
+        Ok(round)
+    }
+
+    fn parameters(actions: &[Action], verb: &str, name: &str) -> Vec<Json> {
+        let first_lines = actions.iter().filter_map(|it| it.lines.split(|byte| *byte == b'\n').next());
+        first_lines.map(|line| serde_json::from_slice::<Json>(line).unwrap()[verb][name].take()).collect()
+    }
+
+    #[test]
+    fn a_round_ends_before_a_step_that_depends_on_an_earlier_one() {
+        let replace = |id| step(0, id, Operation::Replace);
+        assert_eq!(length(&[replace("a"), replace("a"), step(0, "b", update())]), 3);
+        assert_eq!(length(&[replace("a"), replace("b"), step(0, "a", update())]), 2);
+        assert_eq!(length(&[step(0, "b", Operation::Copy { from: target("a") }), replace("a")]), 1);
+        assert_eq!(length(&[replace("a"), step(0, "", Operation::Truncate)]), 1);
+        assert_eq!(length(&[step(0, "", Operation::Truncate), replace("a")]), 0);
+    }
+
+    #[test]
+    fn versions_rise_with_each_change_and_not_with_a_repetition() {
+        let steps = [0, 1, 2].map(|offset| step(offset, "a", Operation::Replace));
+        let mut entries = Entries::new();
+        for expected in [[10, 11, 12], [10, 10, 12]] {
+            assert_eq!(
+                parameters(&plan(&steps, &mut entries).unwrap().actions, "index", "version"),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_change_from_before_a_truncate_is_skipped() {
+        let mut entries = Entries::new();
+        entries.entry(Target::whole("i")).or_default().mark = Some(Mark::at_offset(1));
+        let steps = [step(0, "a", Operation::Replace), step(2, "b", Operation::Replace)];
+        assert_eq!(parameters(&plan(&steps, &mut entries).unwrap().actions, "index", "_id"), ["b"]);
+    }
+
+    #[test]
+    fn a_new_routing_deletes_the_document_under_the_former_one() {
+        let steps = [(0, "east"), (1, "west")].map(|(offset, name)| Step {
+            routing: Some(name.to_owned()),
+            ..step(offset, "a", Operation::Replace)
+        });
+        let round = plan(&steps, &mut Entries::new()).unwrap();
+        assert_eq!(parameters(&round.cleanups, "delete", "routing"), ["east"]);
+    }
+
+    #[test]
+    fn a_placeholder_without_its_stored_document_is_rejected() {
+        let result = plan(&[step(0, "a", update())], &mut Entries::new());
+        assert!(matches!(result, Err(RowError(why)) if why.contains("text")));
+    }
+}
