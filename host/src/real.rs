@@ -24,6 +24,7 @@ use crate::clock::ClockSource;
 use crate::spawn::{Ends, Panic, Spawner, Stop, message};
 use crate::{Clock, Entropy, Host, Inner, Instant, Net};
 
+pub use allocation::resume_allocations;
 pub use net::{accept_tls, connect_tls};
 pub use runtime::Runtime;
 

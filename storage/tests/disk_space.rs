@@ -1,9 +1,8 @@
 //! Tests how much space a segment takes on a real disk.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stderr)]
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 
 use host::{Fs, OpenMode};
 use protocol::Uuid;
@@ -14,7 +13,6 @@ use storage::{LeaderBatch, Log, LogConfig, LogFiles, Origin};
 const MIB: u64 = 1 << 20;
 /// The overhead of a file: the rest of its last block, and blocks that list its extents.
 const OVERHEAD_BYTES: u64 = 64 << 10;
-const NOT_ALLOCATED: &str = "no space was allocated ahead";
 
 /// The length of a file, and the disk space beyond it.
 fn measure(path: &Path) -> (u64, u64) {
@@ -42,7 +40,12 @@ fn check(fs: &Fs, dir: &Path) {
     fs.open(&probe, OpenMode::Create).unwrap().allocate(0, MIB);
     // Other file systems than ext4 manage the space themselves.
     let allocates = measure(&probe).1 >= MIB;
+    if !allocates {
+        eprintln!("SKIPPED: allocating ahead needs a temporary directory on ext4 with 1 GiB of free space");
+    }
     for count in 1..=80 {
+        // On a busy disk, a slow allocation has paused the next ones.
+        host::real::resume_allocations();
         let next =
             LeaderBatch { batch: batch.clone(), origin, epoch: LeaderEpoch(0), timestamp_type, now_ms: 0 };
         log.append(fs, next, &config).unwrap();
@@ -51,30 +54,15 @@ fn check(fs: &Fs, dir: &Path) {
         let is_large = length >= 64 * MIB;
         let most = OVERHEAD_BYTES + if is_large { length / 32 } else { 0 };
         assert!(!allocates || beyond < most, "{beyond} bytes beyond {length}");
-        assert!(!allocates || !is_large || beyond >= OVERHEAD_BYTES, "{NOT_ALLOCATED} of {length} bytes");
+        assert!(
+            !allocates || !is_large || beyond >= OVERHEAD_BYTES,
+            "no space is allocated ahead of {length} bytes"
+        );
     }
-}
-
-/// One slow allocation on a busy disk pauses all others of the process, so each attempt needs a process of its own.
-#[test]
-fn only_a_large_segment_allocates_space_ahead_and_only_a_fraction() {
-    for _ in 0..20 {
-        let attempt = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--nocapture"])
-            .output()
-            .unwrap();
-        if attempt.status.success() {
-            return assert!(String::from_utf8_lossy(&attempt.stdout).contains(" 1 passed"));
-        }
-        let errors = String::from_utf8_lossy(&attempt.stderr);
-        assert!(errors.contains(NOT_ALLOCATED), "{errors}");
-    }
-    panic!("{NOT_ALLOCATED} in any attempt");
 }
 
 #[test]
-#[ignore = "the test above runs it"]
-fn attempt() {
+fn only_a_large_segment_allocates_space_ahead_and_only_a_fraction() {
     let temporary = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (_entered, dir) = (runtime.enter(), temporary.path().join("orders-0"));

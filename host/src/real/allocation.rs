@@ -38,6 +38,11 @@ impl Pause {
     }
 }
 
+/// Ends the pause, for a test that measures allocations on a disk that may be busy.
+pub fn resume_allocations() {
+    *PAUSE.0.lock_anyway() = None;
+}
+
 /// Only on ext4, which otherwise reserves each block separately during the write. XFS allocates ahead by itself, and
 /// btrfs would stop compressing the file.
 pub(crate) fn allocate(fd: &OwnedFd, position: u64, length: u64) {
