@@ -8,7 +8,7 @@ use admin::mirrors::{pair, saved};
 use admin::wait_limit::WaitLimit;
 use host::Task;
 
-use super::faults::{FAULTS, Fault};
+use super::faults::{FAULTS, Fault, Side, Victim};
 use super::ledger::STUCK;
 use super::sites::{SECOND, Sites};
 
@@ -78,7 +78,7 @@ impl Sites {
             return;
         }
         let attempt = self.begin(command);
-        let Some(combination) = combination else { return self.complete(command, attempt, 1) };
+        let Some(combination) = combination else { return self.complete(command, attempt, None) };
         let step = combination % command.steps();
         // Consecutive combinations differ in both, so that a few seeds see most faults.
         let fault = FAULTS[(combination / command.steps() + 3 * step) as usize % FAULTS.len()];
@@ -88,7 +88,7 @@ impl Sites {
             attempt.kill();
         }
         self.inject(fault);
-        self.complete(command, attempt, ATTEMPTS_MAX);
+        self.complete(command, attempt, Some(fault));
     }
 
     pub(super) fn await_step(&self, attempt: &Attempt, step: u64) {
@@ -101,7 +101,8 @@ impl Sites {
     }
 
     /// Waits for the success of a command. After a promotion, it switches the bootstrap name.
-    pub(super) fn complete(&self, command: Command, mut attempt: Attempt, attempts_max: usize) {
+    pub(super) fn complete(&self, command: Command, mut attempt: Attempt, fault: Option<Fault>) {
+        let attempts_max = if fault.is_some() { ATTEMPTS_MAX } else { 1 };
         let mut errors = Vec::new();
         loop {
             self.until("the command ends", || attempt.has_ended());
@@ -124,6 +125,11 @@ impl Sites {
             self.pass(2 * SECOND * (errors.len() as u32 - 1));
             // A cluster that restarts after its promotion waits for the lost partner, and advises --force.
             let force = errors.last().is_some_and(|error| error.contains("waits to learn"));
+            let has_restarted = matches!(fault, Some(Fault::Crash(Side::Other, Victim::AllNodes)));
+            assert!(
+                !force || command == Command::Failover && has_restarted,
+                "{command:?} must not need --force after {fault:?}"
+            );
             attempt = self.begin_at(1 - self.primary(), command, force);
         }
         if command == Command::Failover {

@@ -86,7 +86,7 @@ fn a_switchover_of_1000_partitions_rejects_writes_for_at_most_5_seconds() {
     let rejected = sites.world().now() - began;
     println!("writes were rejected for {rejected:?}");
 
-    sites.complete(Command::Switchover, attempt, 1);
+    sites.complete(Command::Switchover, attempt, None);
     sites.await_progress();
     assert_eq!(sites.finish().broken, Vec::<String>::new());
     assert!(rejected <= 5 * SECOND, "{rejected:?}");
