@@ -17,11 +17,14 @@ case ${1:-} in
     fi
     ;;
   save)
-    if [ -d target/release ] && ! inputs | cmp -s - "$cache/inputs"; then
+    if [ -d target/debug ] && ! inputs | cmp -s - "$cache/inputs"; then
       rm -rf "$cache"
       mkdir -p "$cache/target"
-      cp -a target/release target/CACHEDIR.TAG "$cache/target/"
-      cargo clean --quiet --release --locked --workspace --target-dir "$cache/target"
+      # Hard links save a copy of the workspace's own files, which the next command removes.
+      cp -al target/debug "$cache/target/" 2> /dev/null || cp -a target/debug "$cache/target/"
+      cp -a target/CACHEDIR.TAG "$cache/target/"
+      rm -rf "$cache/target/debug/incremental"
+      cargo clean --quiet --locked --workspace --target-dir "$cache/target"
       inputs > "$cache/inputs"
     fi
     ;;

@@ -1,7 +1,10 @@
 # To be sourced: runs Weir on loopback in a temporary directory. At the end of the script, it stops all background jobs and
 # deletes that directory. WEIR selects the binary, and WEIR_PORT the first of 50 ports.
 # shellcheck shell=bash
-WEIR=$(realpath -m "${WEIR:-$(dirname "${BASH_SOURCE[0]}")/../target/release/weir}")
+builds=$(dirname "${BASH_SOURCE[0]}")/../target
+# The default is the newer one of the binaries of `make run` and `make build`.
+if [ "$builds/debug/weir" -nt "$builds/release/weir" ]; then newest=debug; else newest=release; fi
+WEIR=$(realpath -m "${WEIR:-$builds/$newest/weir}")
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
 work=$(mktemp -d -t weir.XXXXXX)
 work=$(realpath "$work")

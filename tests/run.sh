@@ -6,10 +6,16 @@ cd "$(dirname "$0")/.."
 # The same commit gives the same result. `make properties` searches with other seeds.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 
-report=target/nextest/default/junit.xml
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+# Without the variable, each test would ask cargo whether the binary is up to date.
+[ -n "${WEIR_BINARY:-}" ] || cargo build --locked -p tools
+WEIR_BINARY=$(realpath -e "${WEIR_BINARY:-$target/debug/weir}")
+export WEIR_BINARY
+
+report=target/nextest/junit.xml
 rm -f "$report"
 status=0
-tests/runtimes.sh nextest run --release --locked --workspace "$@" || status=$?
+tests/runtimes.sh nextest run --locked --workspace "$@" || status=$?
 [ -e "$report" ] || exit "$status"
 
 echo "slowest tests ($report has all times):"

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 # Each round runs every simulation with this many seeds.
 round_seeds=${ROUND_SEEDS:-50}
 simulate() {
-  OPTIMIZE_TESTS=true cargo test --release --locked --workspace --lib --test sim --test scale sim "$@"
+  SIM=long cargo test --release --locked -p controller -p operations -p storage -p tests --lib --test sim sim "$@"
 }
 
 if [ -n "${SEED:-}" ]; then

@@ -29,3 +29,4 @@ system_packages() {
 }
 
 system_packages "$@"
+"$(dirname "$0")/../patches/rocksdb-sys/prebuilt.sh" install || say "cannot install RocksDB; the build compiles it"

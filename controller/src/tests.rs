@@ -20,9 +20,6 @@ use chaos::Chaos;
 use cluster::Cluster;
 use host::sim::{CrashKind, World};
 
-// Makes cargo recompile this test program when the variable changes. See tools/rustc.sh.
-const _: Option<&str> = option_env!("OPTIMIZE_TESTS");
-
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn seeds(default: u64) -> Vec<u64> {

@@ -27,6 +27,7 @@ const NOT_SETTINGS: &[&str] = &[
     "WEIR_SCHEMA_REGISTRY",
     container::VARIABLE,
     "WEIR_LOG",
+    "WEIR_BINARY",
     "WEIR_CACHE",
     "WEIR_CMD",
     "WEIR_SIM_FIRST_SEED",

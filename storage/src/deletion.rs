@@ -3,7 +3,7 @@
 //! A missing file is never an authority, and neither is a number from a file without a checksum. Records that must leave
 //! a log without an authority are set aside in a `-stray` directory, where they stay until an operator decides.
 //!
-//! `tests/tests/tidy` rejects removals of log files elsewhere.
+//! `tests/tidy` rejects removals of log files elsewhere.
 
 pub(crate) mod directories;
 pub(crate) mod segments;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs AWS's clients against Weir, in a network namespace that has only loopback.
 #
-#   run.sh short|long [TEST...]   a TEST is MODULE[.CLASS[.METHOD]]; $WEIR is the binary
+#   run.sh short|long [TEST...]   a TEST is MODULE[.CLASS[.METHOD]]; $WEIR_BINARY is the binary
 #
 # The exit code is 77 if no namespace can be made.
 set -euo pipefail
@@ -22,7 +22,7 @@ for options in {,'--map-root-user '}{'--pid --kill-child --mount-proc',--mount};
 done
 [ "${#namespace[@]}" != 0 ] || { echo "aws tests: unshare and ip cannot make a network namespace" >&2; exit 77; }
 
-weir=$(realpath -e "${WEIR:-$here/../../target/release/weir}")
+weir=$(realpath -e "${WEIR_BINARY:-$here/../../target/debug/weir}")
 clients=$("$here/clients.sh" dir)
 "$here/clients.sh" have "$form" || { echo "aws tests: run tests/aws/clients.sh install $form" >&2; exit 1; }
 

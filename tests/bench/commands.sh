@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 records=${1:-5000000}
-weir=${WEIR:-target/release/weir}
+weir=${WEIR_BINARY:-target/release/weir}
 dir=$(mktemp -d)
 port=$((20000 + RANDOM % 10000))
 export WEIR_BOOTSTRAP=127.0.0.1:$port

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-WEIR = os.environ.get("WEIR", str(Path(__file__).resolve().parents[2] / "target/release/weir"))
+WEIR = os.environ.get("WEIR_BINARY", str(Path(__file__).resolve().parents[2] / "target/release/weir"))
 COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 100_000
 PORT = random.randrange(20_000, 30_000)
 BOOTSTRAP = ["-b", f"127.0.0.1:{PORT}"]

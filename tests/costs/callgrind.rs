@@ -4,7 +4,7 @@ use std::process::Command;
 
 use tests::process::{CLUSTER_ID, Node, runtimes};
 
-use crate::wrap_binary;
+use crate::costs::wrap_binary;
 
 pub const STEPS: usize = 500;
 

@@ -2,10 +2,10 @@
 
 use tests::process::Node;
 
-use crate::connection::Address;
-use crate::usage::{cpu_us, sleeps, warm_pages};
-use crate::work::Work;
-use crate::{floor, is_full, median, print_table, scaled};
+use crate::costs::connection::Address;
+use crate::costs::usage::{cpu_us, sleeps, warm_pages};
+use crate::costs::work::Work;
+use crate::costs::{floor, is_full, median, print_table, scaled};
 
 /// The work, its steps in a round, and the largest ratio to the floor that `make bench` accepts. For small
 /// requests, the same binary has twice the ratio on some machines, so `instructions.rs` has the stricter limits.
@@ -19,6 +19,7 @@ const MEASURED: [(Work, usize, f64); 6] = [
 ];
 
 #[test]
+#[ignore = "a measurement of the optimized binary: `make bench`"]
 fn cpu_time_beside_the_floor() {
     let (mut rows, mut exceeded) = (Vec::new(), Vec::new());
     for (work, steps, limit) in MEASURED {

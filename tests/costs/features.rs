@@ -7,10 +7,10 @@ use std::process::{Child, Command, Stdio};
 use tests::process::{Node, runtimes, weir_binary};
 use tests::wait::Wait;
 
-use crate::connection::Address;
-use crate::usage::{cpu_us, separate_cores, warm_pages};
-use crate::work::{Work, create_topic};
-use crate::{is_full, median, print_table, scaled};
+use crate::costs::connection::Address;
+use crate::costs::usage::{cpu_us, separate_cores, warm_pages};
+use crate::costs::work::{Work, create_topic};
+use crate::costs::{is_full, median, print_table, scaled};
 
 const WORK: [(Work, usize); 2] = [(Work::ProduceSmall, 2000), (Work::ProduceLarge, 100)];
 const BYTE_RATE: &str = "producer_byte_rate=100000000000";
@@ -55,6 +55,7 @@ impl Drop for Setup {
 }
 
 #[test]
+#[ignore = "a measurement of the optimized binary: `make bench`"]
 fn what_features_add() {
     if !runtimes::have("kcat") {
         return;

@@ -12,9 +12,9 @@ use std::thread::JoinHandle;
 
 use tests::process::requests::frame;
 
-use crate::connection::{Address, Connection};
-use crate::usage::cpu_us_of_this_thread;
-use crate::work::{BACKLOG_BATCHES, FETCH_BYTES, LARGE, Producer, Work};
+use crate::costs::connection::{Address, Connection};
+use crate::costs::usage::cpu_us_of_this_thread;
+use crate::costs::work::{BACKLOG_BATCHES, FETCH_BYTES, LARGE, Producer, Work};
 
 const BACKLOG_BYTES: usize = BACKLOG_BATCHES * LARGE.0 * LARGE.1;
 

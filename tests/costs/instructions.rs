@@ -2,10 +2,10 @@
 
 use tests::process::runtimes;
 
-use crate::callgrind::{self, Profile};
-use crate::connection::Address;
-use crate::work::Work;
-use crate::{is_full, print_table};
+use crate::costs::callgrind::{self, Profile};
+use crate::costs::connection::Address;
+use crate::costs::work::Work;
+use crate::costs::{is_full, print_table};
 
 /// A function without I/O waits, whose count does not depend on timing; and its limit for one step.
 type Part = (&'static str, f64);
@@ -21,6 +21,7 @@ const LIMITS: [(Work, f64, &[Part]); 4] = [
 ];
 
 #[test]
+#[ignore = "a measurement of the optimized binary: `make bench`"]
 fn instructions_stay_within_their_limits() {
     if cfg!(not(target_arch = "x86_64")) || !runtimes::have("valgrind") {
         return;

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant, SystemTime};
 use tests::kafka::Kafka;
 use tests::process::{Node, http};
 
-use crate::connection::Address;
-use crate::work::{Consumer, Producer, Work, create_topic};
-use crate::{floor, is_beside_kafka, is_full, print_table, scaled};
+use crate::costs::connection::Address;
+use crate::costs::work::{Consumer, Producer, Work, create_topic};
+use crate::costs::{floor, is_beside_kafka, is_full, print_table, scaled};
 
 const INTERVAL: Duration = Duration::from_micros(500);
 /// A turn takes a second.
@@ -33,6 +33,7 @@ struct Subject {
 }
 
 #[test]
+#[ignore = "a measurement of the optimized binary: `make bench`"]
 fn latency_at_the_socket() {
     let kafka = is_beside_kafka().then(|| Kafka::cluster(1, &[]));
     let nodes = [Node::start(&[]), Node::start(&[])];

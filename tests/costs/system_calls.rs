@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use tests::process::{Node, runtimes, signal};
 
-use crate::connection::Address;
-use crate::print_table;
-use crate::work::Work;
+use crate::costs::connection::Address;
+use crate::costs::print_table;
+use crate::costs::work::Work;
 
 const STEPS: usize = 1000;
 /// The calls on sockets and files. Their number does not depend on timing, unlike that of waits and wake-ups.

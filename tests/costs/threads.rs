@@ -4,15 +4,16 @@ use std::time::Instant;
 
 use tests::process::Node;
 
-use crate::connection::Address;
-use crate::usage::{cpu_us, sleeps};
-use crate::work::{Producer, SMALL, create_topic};
-use crate::{print_table, scaled, wrap_binary};
+use crate::costs::connection::Address;
+use crate::costs::usage::{cpu_us, sleeps};
+use crate::costs::work::{Producer, SMALL, create_topic};
+use crate::costs::{print_table, scaled, wrap_binary};
 
 const CLIENT_THREADS: usize = 4;
 const PARTITIONS: i32 = 200;
 
 #[test]
+#[ignore = "a measurement of the optimized binary: `make bench`"]
 fn many_threads_and_connections() {
     host::real::raise_open_files();
     let (connections, rounds) = (scaled(5000), scaled(100));

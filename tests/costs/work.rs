@@ -11,8 +11,8 @@ use tests::sim::client::{produce_request, produced};
 use tests::sim::tiered::requests::create_request;
 use tests::wait::Wait;
 
-use crate::connection::{Address, Connection, encode};
-use crate::scaled;
+use crate::costs::connection::{Address, Connection, encode};
+use crate::costs::scaled;
 
 /// The number of records in a batch, and their size.
 pub const SMALL: (usize, usize) = (1, 100);

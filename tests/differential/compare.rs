@@ -6,8 +6,8 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 
-use crate::play::Outcome;
-use crate::scenario::Scenario;
+use crate::differential::play::Outcome;
+use crate::differential::scenario::Scenario;
 
 /// One field in which the sides differ.
 #[derive(Clone, Debug)]

@@ -13,8 +13,8 @@ use protocol::{ApiKey, Decoder, Encoder, Str};
 use serde_json::{Value as Json, json};
 use tests::process::requests::read_frame;
 
-use crate::mask::{self, Ids};
-use crate::scenario::Waits;
+use crate::differential::mask::{self, Ids};
+use crate::differential::scenario::Waits;
 
 /// The longest time that a node may take for a response in a scenario.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 
-use crate::mask::{self, Ids};
+use crate::differential::mask::{self, Ids};
 
 /// Names of files; logs as batches; small text files as they are; the length of indexes in entries is each broker's own.
 pub fn partition(data: &Path, partition: &str, ids: &mut Ids) -> Json {

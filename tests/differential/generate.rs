@@ -11,8 +11,8 @@ use protocol::value::{self, field_name};
 use protocol::{ApiKey, Uuid};
 use serde_json::{Map, Value as Json, json};
 
-use crate::scenario::{Action, Scenario, read_line};
-use crate::{group_steps, mask, transaction_steps};
+use crate::differential::scenario::{Action, Scenario, read_line};
+use crate::differential::{group_steps, mask, transaction_steps};
 
 /// An id that no topic has.
 const UNKNOWN_ID: &str = "AAAAAAAAAAAAAAAAAAAABQ";
@@ -446,8 +446,8 @@ const CONFIGS: &[&str] =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connection::body_bytes;
-    use crate::text::{Names, resolve};
+    use crate::differential::connection::body_bytes;
+    use crate::differential::text::{Names, resolve};
 
     #[test]
     fn a_seed_gives_the_same_well_formed_requests_again() {

@@ -5,7 +5,7 @@
 use serde_json::Value as Json;
 use tests::random::Random;
 
-use crate::compare::Difference;
+use crate::differential::compare::Difference;
 
 /// Ends the name of a story of a share group or streams group.
 pub const SUFFIX: &str = "-in-groups";

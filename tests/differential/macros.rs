@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::scenario::logical_lines;
+use crate::differential::scenario::logical_lines;
 
 struct Macro {
     defaults: BTreeMap<String, String>,
@@ -14,7 +14,8 @@ struct Macro {
 }
 
 static MACROS: LazyLock<BTreeMap<String, Macro>> = LazyLock::new(|| {
-    let text = std::fs::read_to_string(crate::here().join("scenarios/macros.txt")).expect("the macros exist");
+    let text = std::fs::read_to_string(crate::differential::here().join("scenarios/macros.txt"))
+        .expect("the macros exist");
     let definition = |text: &str| {
         let mut lines = logical_lines(text).into_iter().map(|(_, line)| line);
         let title = lines.next().expect("a macro has a title");

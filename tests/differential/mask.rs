@@ -12,7 +12,7 @@ use protocol::schema::{Field, Kind, Message, Struct};
 use protocol::value::{self, Value, default_of};
 use serde_json::{Map, Value as Json, json};
 
-use crate::text::now_ms;
+use crate::differential::text::now_ms;
 
 /// Fields with an id that a broker makes up, and what its kind is called.
 const IDS: &[(&str, &str)] = &[

@@ -6,7 +6,7 @@
 use protocol::ApiKey;
 use serde_json::{Value as Json, json};
 
-use crate::text::Names;
+use crate::differential::text::Names;
 
 /// The name in a scenario, and the field of a heartbeat response that updates it.
 const FROM_HEARTBEAT: [(&str, &str); 4] = [

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use protocol::ApiKey;
 
-use crate::compare::{Accepted, Difference};
-use crate::recorded::Recording;
+use crate::differential::compare::{Accepted, Difference};
+use crate::differential::recorded::Recording;
 
 const HEAD: &str = "# Conformance: Weir and Apache Kafka 4.4.0, request by request
 
@@ -74,7 +74,8 @@ pub fn text(weir: &Recording, differences: &[Difference], accepted: &Accepted) -
     for (at, reason) in reasons.iter().enumerate() {
         write!(page, "\n{}. {reason}", at + 1).expect("into a string");
     }
-    let end = std::fs::read_to_string(crate::here().join("page_end.txt")).expect("the file exists");
+    let end =
+        std::fs::read_to_string(crate::differential::here().join("page_end.txt")).expect("the file exists");
     page + "\n\n" + &end
 }
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use tests::kafka::Kafka;
 use tests::process::{CLUSTER_ID, Node, Server, free_port, servers};
 
-use crate::connection::PASSWORD;
-use crate::play::{Ports, Side};
+use crate::differential::connection::PASSWORD;
+use crate::differential::play::{Ports, Side};
 
 /// The settings of both sides. Internal topics are small, so that their coordinators load quickly.
 const SETTINGS: &[&str] = &[

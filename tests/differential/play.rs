@@ -11,12 +11,12 @@ use serde_json::{Value as Json, json};
 use tests::process::Server;
 use tests::wait::Wait;
 
-use crate::connection::{Connection, LOGGED_IN, Response, body_bytes};
-use crate::files;
-use crate::mask::Ids;
-use crate::member::Member;
-use crate::scenario::{Action, Process, Scenario, Step, Waits};
-use crate::text::{self, Names, resolve};
+use crate::differential::connection::{Connection, LOGGED_IN, Response, body_bytes};
+use crate::differential::files;
+use crate::differential::mask::Ids;
+use crate::differential::member::Member;
+use crate::differential::scenario::{Action, Process, Scenario, Step, Waits};
+use crate::differential::text::{self, Names, resolve};
 
 /// How long and how often a step with `until` repeats its request.
 const UNTIL: Wait = Wait::up_to(Duration::from_secs(45)).every_ms(30);

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 
-use crate::play::Outcome;
-use crate::scenario::Scenario;
+use crate::differential::play::Outcome;
+use crate::differential::scenario::Scenario;
 
 /// Responses by scenario.
 pub type Recording = BTreeMap<String, Vec<Outcome>>;

@@ -32,7 +32,7 @@ use std::path::Path;
 use protocol::ApiKey;
 use serde_json::Value as Json;
 
-use crate::{macros, text};
+use crate::differential::{macros, text};
 
 #[derive(Clone)]
 pub struct Scenario {

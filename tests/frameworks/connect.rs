@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tests::process::{Node, free_port, runtimes};
 
-use crate::program::{Program, SETTINGS, WAIT, is_long};
+use crate::frameworks::program::{Program, SETTINGS, WAIT, is_long};
 
 /// A file that is read, and the one that it should become.
 struct Files {

@@ -2,7 +2,9 @@
 
 use tests::process::{Node, runtimes};
 
-use crate::program::{Program, SETTINGS, WAIT, await_records, create_topics, read, read_uncommitted};
+use crate::frameworks::program::{
+    Program, SETTINGS, WAIT, await_records, create_topics, read, read_uncommitted,
+};
 
 const RECORDS_PER_STEP: usize = 200;
 

@@ -14,7 +14,7 @@ use tests::command::weir;
 use tests::kafka::Kafka;
 use tests::process::{Node, runtimes};
 
-use crate::program::{Program, SETTINGS, WAIT, counted, is_long, read};
+use crate::frameworks::program::{Program, SETTINGS, WAIT, counted, is_long, read};
 
 /// One of the two clusters, and its own topic.
 struct Side {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{ClientProcess, Node};
 
-use crate::program::{Program, SETTINGS, WAIT, await_records, create_topics};
+use crate::frameworks::program::{Program, SETTINGS, WAIT, await_records, create_topics};
 
 /// Opens a transaction with records in both partitions of `input`, and returns their values.
 fn begin(client: &mut ClientProcess, producer: &str, prefix: &str) -> Vec<String> {

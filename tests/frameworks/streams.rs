@@ -15,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tests::process::{Node, root, runtimes};
 
-use crate::program::{Producer, Program, SETTINGS, WAIT, counted, create_topics, is_long, read};
+use crate::frameworks::program::{Producer, Program, SETTINGS, WAIT, counted, create_topics, is_long, read};
 
 const TOPICS: &[&str] = &["lines", "counts", "left", "right", "joined"];
 const WINDOW_MS: u64 = 10_000;

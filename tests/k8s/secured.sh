@@ -15,7 +15,7 @@ broker=$release-weir-node-0.$names:9092
 
 cluster() { "$here/cluster.sh" "$@"; }
 kubectl() { cluster kubectl "$@"; }
-weir() { "$here/../../target/release/weir" "$@"; }
+weir() { "${WEIR_BINARY:-$here/../../target/release/weir}" "$@"; }
 step() { printf '%(%T)T %s\n' -1 "$*"; }
 fail() { echo "secured: $*" >&2; exit 1; }
 

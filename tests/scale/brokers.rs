@@ -19,8 +19,8 @@ use tests::process::{CLUSTER_ID, Node as Process, Server as _};
 use tokio::sync::Notify;
 use wire::client::{CallError, MetadataFetched, MetadataLog, Node, NodeOptions, Target};
 
-use crate::nodes::active_controller;
-use crate::{Size, print_line, seconds};
+use crate::scale::nodes::active_controller;
+use crate::scale::{Size, print_line, seconds};
 
 const WITHIN: Duration = Duration::from_secs(120);
 /// `broker.heartbeat.interval.ms` and `broker.session.timeout.ms`, as they are by default.

@@ -14,7 +14,7 @@ use tests::sim::client::{produce_request, produced};
 use tests::sim::tiered::requests::create_request;
 use wire::client::{Node, NodeOptions, Target};
 
-use crate::print_line;
+use crate::scale::print_line;
 
 pub const HEAD: &str = "| | CPU s per GB cleaned | memory at most, MiB | p99 of a small produce beside it, ms |\n|---|---|---|---|";
 

@@ -15,7 +15,7 @@ use protocol::{Str, Uuid};
 use tests::process::Server;
 use wire::client::{Node, NodeOptions, Target};
 
-use crate::print_line;
+use crate::scale::print_line;
 
 pub const HEAD: &str = "| | commits/s | topic of offsets when cleaned, MiB | from the start until all groups answer, s |\n|---|---|---|---|";
 

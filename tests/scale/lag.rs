@@ -13,7 +13,7 @@ use tests::process::Node;
 use tests::wait::{Wait, ensure};
 use wire::client::{Cluster, ClusterOptions, NamedPartition};
 
-use crate::{Size, print_line};
+use crate::scale::{Size, print_line};
 
 pub const HEAD: &str =
     "| | backlogs told | largest error of an age, ms | a scrape of one node, s |\n|---|---|---|---|";

@@ -13,7 +13,7 @@ use tests::sim::voters::describe_request;
 use tests::wait::Wait;
 use wire::client::{Node, NodeOptions, Target};
 
-use crate::{Size, print_line, seconds};
+use crate::scale::{Size, print_line, seconds};
 
 /// Every wait is bounded.
 const WAIT: Wait = Wait::up_to(Duration::from_secs(600)).every_ms(10);

@@ -18,8 +18,8 @@ use tests::sim::client::{produce_request, produced};
 use tests::wait::Wait;
 use wire::client::{Node, NodeOptions, Target};
 
-use crate::nodes::active_controller;
-use crate::print_line;
+use crate::scale::nodes::active_controller;
+use crate::scale::print_line;
 
 const WITHIN: Duration = Duration::from_secs(60);
 /// A topic whose leader is not the active controller is found among so many.

@@ -1,5 +1,6 @@
 //! Runs a real `weir server` process on free ports. A test can kill it, and it stops when the test ends.
 
+mod binary;
 mod client;
 mod console;
 mod logged;
@@ -12,6 +13,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+pub use binary::weir_binary;
 pub use client::ClientProcess;
 pub use logged::LoggedProcess;
 
@@ -28,14 +30,6 @@ pub const CLUSTER_ID: &str = "cluster.id=4L6g3nShT-eMCtK--X86sw";
 /// The root of the checkout.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace is above").to_path_buf()
-}
-
-/// `target/release/weir`, which `make test` has built before it runs the tests.
-pub fn weir_binary() -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-    let binary = target.join("release/weir");
-    assert!(binary.exists(), "{} is missing: run `make build` first", binary.display());
-    binary
 }
 
 /// Ports that tests hand out: below the range from which the kernel takes the ports of outgoing connections, so that

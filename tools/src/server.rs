@@ -18,6 +18,9 @@ use log::write_note;
 mod ephemeral;
 mod log;
 
+const QUICK_BUILD: &str = "this is a quick build, which is not for measurements or production; \
+    `make build` creates the optimized target/release/weir";
+
 /// Runs the server until a signal or a failure.
 pub fn run(command: &ServerCommand) -> Result<(), String> {
     let args = &command.server;
@@ -84,6 +87,9 @@ fn start_runtime() -> Result<Runtime, String> {
 }
 
 fn run_node(serve: impl FnOnce(Host) -> BoxFuture<'static, Result<(), String>>) -> Result<(), String> {
+    if env!("WEIR_BUILD_PROFILE") != "release" {
+        write_note(QUICK_BUILD);
+    }
     let runtime = start_runtime()?;
     host::real::raise_open_files();
     let ended = runtime.block_on(async {

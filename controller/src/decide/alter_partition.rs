@@ -22,7 +22,7 @@ pub fn alter_partition(
     request: &AlterPartitionRequest,
     version: i16,
 ) -> Result<Decision<AlterPartitionResponse>, Refusal> {
-    debug_assert!(AlterPartitionRequest::VERSIONS.contains(&version), "the handler serves no other version");
+    assert!(AlterPartitionRequest::VERSIONS.contains(&version), "the handler serves no other version");
     context.check_broker_epoch(request.broker_id, request.broker_epoch)?;
     let mut records = Vec::new();
     let mut response = AlterPartitionResponse::default();

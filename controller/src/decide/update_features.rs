@@ -37,7 +37,7 @@ pub fn update_features(
     version: i16,
     members: &[i32],
 ) -> Result<Decision<UpdateFeaturesResponse>, Refusal> {
-    debug_assert!(UpdateFeaturesRequest::VERSIONS.contains(&version), "the handler serves no other version");
+    assert!(UpdateFeaturesRequest::VERSIONS.contains(&version), "the handler serves no other version");
     let mut levels: BTreeMap<Str, i16> =
         context.image.features.iter().map(|(name, level)| (name.clone(), level)).collect();
     for update in &request.feature_updates {

@@ -14,3 +14,8 @@ pub fn seeds(default_count: u64) -> Range<u64> {
     let first = number("WEIR_SIM_FIRST_SEED").unwrap_or(0);
     first..first + number("WEIR_SIM_SEEDS").unwrap_or(default_count)
 }
+
+/// The number of seeds of an expensive simulation: `short` in `make test`, and `long` with `SIM=long`.
+pub fn seed_count(short: u64, long: u64) -> u64 {
+    if std::env::var("SIM").is_ok_and(|form| form == "long") { long } else { short }
+}

@@ -141,7 +141,7 @@ impl<'a> Window<'a> {
 
     /// Refills the window. Returns false at the end of the input.
     fn refill(&mut self) -> Result<bool, Malformed> {
-        debug_assert_eq!(self.start, self.end, "bytes of the window would be lost");
+        assert_eq!(self.start, self.end, "bytes of the window would be lost");
         self.before += self.end;
         self.start = 0;
         self.end = 0;

@@ -459,7 +459,7 @@ fn check_given(records: &Bytes, end: i64, newest: LeaderEpoch) -> Result<Vec<Giv
         given.push(Given { header: batch.header, from, to, marker: marker_of(&batch)? });
         from = to;
     }
-    debug_assert!(given.iter().all(|g| g.to - g.from >= HEADER_BYTES));
+    assert!(given.iter().all(|g| g.to - g.from >= HEADER_BYTES));
     Ok(given)
 }
 

@@ -10,7 +10,7 @@ const { freePort } = require('./ports');
 const { eventually } = require('./wait');
 
 const ROOT = path.resolve(__dirname, '../../..');
-const WEIR = process.env.WEIR_BINARY ?? path.resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'release/weir');
+const WEIR = process.env.WEIR_BINARY ?? path.resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/weir');
 const PASSWORD = 'a password of this test';
 // Small internal topics start faster, and frequent samples fill the charts.
 // A busy machine must not look like a hung broker.

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use tests::process::{Node, runtimes};
 
 use super::{Files, Worker, source};
-use crate::program::{SETTINGS, WAIT, await_records, create_topics, is_long, read, read_uncommitted};
+use crate::frameworks::program::{
+    SETTINGS, WAIT, await_records, create_topics, is_long, read, read_uncommitted,
+};
 
 const LINES: usize = 1_000;
 /// Longer than the test.

@@ -7,7 +7,7 @@ use std::path::Path;
 use tests::process::{CLUSTER_ID, Node, runtimes};
 
 use super::{Inputs, TOPICS, start};
-use crate::program::{
+use crate::frameworks::program::{
     Producer, SETTINGS, WAIT, await_records, create_topics, is_long, read, read_uncommitted,
 };
 

@@ -7,7 +7,7 @@ use tests::process::{Node, runtimes};
 
 use super::exactly_once::{await_exact_output, hold_in_transaction, send};
 use super::{Inputs, TOPICS, start_version};
-use crate::program::{Program, SETTINGS, WAIT, create_topics, is_long};
+use crate::frameworks::program::{Program, SETTINGS, WAIT, create_topics, is_long};
 
 const QUICK_GROUPS: &[&str] = &[
     "group.streams.min.heartbeat.interval.ms=500",

@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::command::Cli;
 use tests::process::Node;
 
-use crate::saved_files::saved;
+use crate::commands::saved_files::saved;
 
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
   {"Effect": "Allow", "Action": "kafka-cluster:Connect", "Resource": "arn:aws:kafka:*:*:cluster/shop/*"},

@@ -9,7 +9,7 @@ use tests::kafka::CommandOutput;
 use tests::process::{Node, free_port, runtimes};
 use tests::wait::WAIT;
 
-use crate::saved_files::saved;
+use crate::commands::saved_files::saved;
 
 const SECRET: &str = "a-secret-of-this-test";
 

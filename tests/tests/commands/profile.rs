@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use tests::command::weir_command;
 use tests::process::{Node, runtimes};
 
-use crate::saved_files::saved;
+use crate::commands::saved_files::saved;
 
 #[test]
 fn a_profile_selects_its_cluster_and_never_mixes_with_another() {

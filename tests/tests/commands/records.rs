@@ -3,7 +3,7 @@
 use tests::command::{weir, weir_with_input};
 use tests::process::Node;
 
-use crate::saved_files::saved;
+use crate::commands::saved_files::saved;
 
 #[test]
 fn keys_and_tombstones_are_written_or_the_mistake_is_named() {

@@ -13,7 +13,7 @@ use tests::process::{Node, free_port, runtimes};
 use tests::secured::Secured;
 use tests::wait::WAIT;
 
-use crate::saved_files::saved;
+use crate::commands::saved_files::saved;
 
 const USER: &str = r#"{"type":"record","name":"User","fields":[{"name":"name","type":"string"}]}"#;
 const AGE: &str = r#"{"name":"age","type":"int","default":0}"#;

@@ -8,7 +8,7 @@ use tests::process::weir_binary;
 use tests::secured::Secured;
 use tests::wait::{LONG_WAIT, WAIT, ensure};
 
-use crate::support::{Lake, WorkerProcess, lines};
+use crate::deliveries::support::{Lake, WorkerProcess, lines};
 
 const PASSWORD: &str = "a long enough password";
 

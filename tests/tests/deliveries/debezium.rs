@@ -15,7 +15,7 @@ use tests::wait::{LONG_WAIT, Wait, ensure};
 
 use self::database::{Database, software};
 use self::workload::{FIRST_ROWS, ROUNDS, TABLES};
-use crate::support::{Lake, WorkerProcess};
+use crate::deliveries::support::{Lake, WorkerProcess};
 
 const CATCH_UP: Wait = Wait::up_to(Duration::from_secs(180)).every_ms(1000);
 

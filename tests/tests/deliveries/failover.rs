@@ -6,7 +6,7 @@ use tests::command::Cli;
 use tests::process::{Node, signal, wait_or_kill};
 use tests::wait::LONG_WAIT;
 
-use crate::support::{Lake, WorkerProcess, await_workers, has_delivery_threads, produce};
+use crate::deliveries::support::{Lake, WorkerProcess, await_workers, has_delivery_threads, produce};
 
 #[test]
 fn the_tasks_of_a_killed_dispatcher_move_to_the_other_brokers() {

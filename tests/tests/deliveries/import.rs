@@ -6,8 +6,8 @@ use serde_json::json;
 use tests::command::Cli;
 use tests::process::{Node, runtimes, weir_binary};
 
-use crate::debezium::database::{Database, software};
-use crate::support::Lake;
+use crate::deliveries::debezium::database::{Database, software};
+use crate::deliveries::support::Lake;
 
 #[test]
 fn a_printed_definition_continues_at_the_offsets_of_the_connector() {
@@ -16,7 +16,7 @@ fn a_printed_definition_continues_at_the_offsets_of_the_connector() {
     let cli = Cli(node.bootstrap());
     let file = lake.path().join(".definition");
     cli.run("topic create t").out();
-    crate::support::produce(&cli, 1, 0..5);
+    crate::deliveries::support::produce(&cli, 1, 0..5);
     cli.run("group reset-offsets connect-old --topic t --to-offset 3 --execute").out();
     let import = |format: &str| {
         let connector = json!({"name": "old", "config": {

@@ -7,7 +7,7 @@ use tests::command::Cli;
 use tests::process::{Node, free_port, runtimes, weir_binary};
 use tests::wait::WAIT;
 
-use crate::support::{Lake, has_delivery_threads, produce};
+use crate::deliveries::support::{Lake, has_delivery_threads, produce};
 
 #[test]
 fn a_node_allows_no_destination_and_has_no_threads_or_metrics_for_deliveries() {

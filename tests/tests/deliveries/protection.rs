@@ -6,7 +6,7 @@ use tests::command::Cli;
 use tests::process::requests::send;
 use tests::process::{Node, runtimes};
 
-use crate::support::Lake;
+use crate::deliveries::support::Lake;
 
 const GROUP: &str = "weir.delivery.d";
 

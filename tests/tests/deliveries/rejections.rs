@@ -5,7 +5,7 @@ use tests::command::Cli;
 use tests::process::{Node, runtimes};
 use tests::wait::{LONG_WAIT, ensure};
 
-use crate::support::Lake;
+use crate::deliveries::support::Lake;
 
 fn await_description(cli: &Cli, what: &str, condition: impl Fn(&Value) -> bool) {
     LONG_WAIT.until(what, || {

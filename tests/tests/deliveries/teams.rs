@@ -6,8 +6,8 @@ use serde_json::Value;
 use tests::secured::Secured;
 use tests::wait::{WAIT, ensure};
 
-use crate::access::{acl, await_failure, run_as, start, words};
-use crate::support::{Lake, lines};
+use crate::deliveries::access::{acl, await_failure, run_as, start, words};
+use crate::deliveries::support::{Lake, lines};
 
 /// Each user has all permissions on the names that start with its own, and a topic of that name.
 fn start_teams(settings: &[&str]) -> Secured {

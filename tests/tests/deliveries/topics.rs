@@ -7,7 +7,7 @@ use tests::command::Cli;
 use tests::process::{Node, rss_kib};
 use tests::wait::LONG_WAIT;
 
-use crate::support::{Lake, await_workers, produce};
+use crate::deliveries::support::{Lake, await_workers, produce};
 
 const TABLES: usize = 300;
 

@@ -7,7 +7,7 @@ use tests::process::runtimes;
 use tests::secured::Secured;
 use tests::wait::WAIT;
 
-use crate::support::{self, Api, avro};
+use crate::registry::support::{self, Api, avro};
 
 const PASSWORD: &str = "a long enough password";
 

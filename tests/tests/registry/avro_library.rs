@@ -6,7 +6,7 @@ mod generator;
 use serde_json::{Value, json};
 use tests::process::runtimes;
 
-use crate::support::{self, avro};
+use crate::registry::support::{self, avro};
 
 /// `WEIR_AVRO_PAIRS` sets another number, and `PROPTEST_RNG_SEED` selects other pairs.
 const PAIRS: u64 = 300;

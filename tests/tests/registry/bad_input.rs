@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tests::process::rss_kib;
 
-use crate::records::{self, SCHEMAS, schema_key, schema_value, write_entry};
-use crate::support::{self, Api, Reply, avro, avro_record};
+use crate::registry::records::{self, SCHEMAS, schema_key, schema_value, write_entry};
+use crate::registry::support::{self, Api, Reply, avro, avro_record};
 
 /// Generous, because other tests run beside this one. Unbounded work takes hours.
 const QUICKLY: Duration = Duration::from_secs(20);

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{self, Api, avro, avro_record};
+use crate::registry::support::{self, Api, avro, avro_record};
 
 /// Each rule has an old schema, a new one that can read its data, and a new one that cannot.
 fn check_rules(api: &Api, schema_type: &str, rules: impl IntoIterator<Item = [String; 3]>) {

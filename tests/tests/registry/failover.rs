@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tests::wait::{LONG_WAIT, WAIT};
 
-use crate::records::SCHEMAS;
-use crate::support::{self, Api, avro, avro_record};
+use crate::registry::records::SCHEMAS;
+use crate::registry::support::{self, Api, avro, avro_record};
 
 const REGISTRATIONS: usize = 1_000;
 const CLIENTS: usize = 12;

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::records::{self, SCHEMAS};
-use crate::support::{self, avro, avro_record};
+use crate::registry::records::{self, SCHEMAS};
+use crate::registry::support::{self, avro, avro_record};
 
 fn protobuf(text: &str) -> Value {
     json!({"schemaType": "PROTOBUF", "schema": text})

@@ -6,8 +6,8 @@ use tests::kafka::CommandOutput;
 use tests::process::Node;
 use tests::wait::WAIT;
 
-use crate::records::{self, SCHEMAS, schema_key, schema_value, write_entry};
-use crate::support::{self, Api, avro};
+use crate::registry::records::{self, SCHEMAS, schema_key, schema_value, write_entry};
+use crate::registry::support::{self, Api, avro};
 
 /// Registries before Confluent 8.2 accepted this default. The spaces must stay, because the GUID depends on them.
 const INVALID_DEFAULT: &str =

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{self, Api, avro, avro_record};
+use crate::registry::support::{self, Api, avro, avro_record};
 
 #[test]
 fn old_java_clients_get_only_the_fields_that_they_know() {

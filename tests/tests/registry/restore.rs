@@ -8,8 +8,8 @@ use tests::command::weir;
 use tests::process::Node;
 use tests::wait::LONG_WAIT;
 
-use crate::records;
-use crate::support::{self, Api, framed};
+use crate::registry::records;
+use crate::registry::support::{self, Api, framed};
 
 const OTHER_CLUSTER_ID: &str = "cluster.id=b3RoZXItY2x1c3Rlci1pZA";
 

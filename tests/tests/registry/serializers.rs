@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tests::command::weir;
 use tests::process::runtimes;
 
-use crate::records;
-use crate::support::{self, Api};
+use crate::registry::records;
+use crate::registry::support::{self, Api};
 
 const LANGUAGES: [&str; 3] = ["python", "go", "javascript"];
 /// The programs name the topics after the formats.

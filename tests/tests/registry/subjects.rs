@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tests::command::weir;
 use tests::wait::WAIT;
 
-use crate::records::{self, SCHEMAS};
-use crate::support::{self, Api, avro, avro_record};
+use crate::registry::records::{self, SCHEMAS};
+use crate::registry::support::{self, Api, avro, avro_record};
 
 const STRING_GUID: &str = "095d71cf-1255-6b9d-5e33-0ad575b3df5d";
 

@@ -10,7 +10,7 @@ use tests::process::requests::send;
 use tests::process::{CLUSTER_ID, Node};
 use tests::wait::WAIT;
 
-use crate::support::{self, Api, framed};
+use crate::registry::support::{self, Api, framed};
 
 const IDS: &str = "confluent.value.schema.validation=true";
 const PAYLOADS: &str = "weir.value.schema.payload.validation=true";

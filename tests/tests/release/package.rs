@@ -7,8 +7,8 @@ use serde_json::Value;
 use tests::process::{free_port, root, runtimes, weir_binary};
 use tests::wait::WAIT;
 
-use crate::tutorial::page;
-use crate::tutorial::shell::Shell;
+use crate::release::tutorial::page;
+use crate::release::tutorial::shell::Shell;
 
 const IMAGE_BYTES_MAX: u64 = 40_000_000;
 

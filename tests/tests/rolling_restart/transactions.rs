@@ -7,7 +7,7 @@ use tests::archive::unpack;
 use tests::command::{weir, weir_command, weir_with_input};
 use tests::process::{CLUSTER_ID, ClientProcess, Node, root, runtimes, weir_binary};
 
-use crate::{CPU, restart_hook, serve_restarts};
+use crate::rolling_restart::{CPU, restart_hook, serve_restarts};
 
 /// The Java client uses transaction protocol 2 if the cluster has it. librdkafka always uses protocol 1.
 const LIBRARIES: [&str; 2] = ["java", "librdkafka"];

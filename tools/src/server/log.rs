@@ -59,6 +59,7 @@ fn loggers() -> Vec<&'static str> {
     let dependencies =
         include_str!("../../../Cargo.toml").lines().take_while(|line| !line.starts_with("[patch"));
     let own = dependencies.filter_map(|line| line.split_once(" = { path = "));
+    let own = own.filter(|(_, path)| !path.starts_with("\"patches/"));
     let libraries = DEFAULT_FILTER.split(',').filter_map(|directive| directive.split_once('='));
     let mut names: Vec<_> = own.chain(libraries).map(|(name, _)| name).collect();
     names.sort_unstable();

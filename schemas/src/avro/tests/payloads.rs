@@ -162,7 +162,7 @@ fn checking_and_decoding_report_the_same_field() {
 }
 
 #[test]
-#[ignore = "a measurement, which needs --release and OPTIMIZE_TESTS=true"]
+#[ignore = "a measurement, which needs --release"]
 #[expect(clippy::print_stdout, clippy::disallowed_methods, reason = "it reads and prints the CPU time")]
 fn check_speed() {
     let cpu_seconds = || {

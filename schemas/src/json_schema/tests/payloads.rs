@@ -200,7 +200,7 @@ fn encoding_removes_white_space_and_checks_the_schema() {
 }
 
 #[test]
-#[ignore = "a measurement: run it with --release and OPTIMIZE_TESTS=true"]
+#[ignore = "a measurement: run it with --release"]
 #[expect(clippy::disallowed_methods, clippy::print_stdout, reason = "reads and prints the thread's CPU time")]
 fn speed_of_check() {
     let cpu_seconds = || {

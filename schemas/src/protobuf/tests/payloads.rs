@@ -221,7 +221,7 @@ fn encode_names_the_field_that_does_not_fit() {
 }
 
 #[test]
-#[ignore = "a measurement; run it with --release and OPTIMIZE_TESTS=true"]
+#[ignore = "a measurement; run it with --release"]
 #[expect(clippy::print_stdout, clippy::disallowed_methods, reason = "it reads and prints the CPU time")]
 fn check_speed() {
     let cpu_seconds = || {

@@ -13,8 +13,8 @@ use futures_util::future::join_all;
 use iceberg::Metadata;
 use serde_json::{Value, json};
 
+use crate::iceberg::{LOCATION, deliver, simulate};
 use crate::support::{batch, batch_of, record};
-use crate::{LOCATION, deliver, simulate};
 
 const TOKEN_MS: i64 = 10_000;
 const ROW: &str = r#"{"id":1}"#;
@@ -141,7 +141,7 @@ fn open_with(secret: &str, more: &[(&str, &str)], context: &Context) -> Box<dyn 
         ("catalog.client.id", "weir"),
         ("secret.catalog.client.secret", secret),
     ];
-    crate::open("iceberg+http://catalog/api", &[&settings, more].concat(), context)
+    crate::iceberg::open("iceberg+http://catalog/api", &[&settings, more].concat(), context)
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn glue_gets_the_signature_of_a_granted_role_and_an_allowed_location() {
         GrantedIdentity { source, role: Default::default() }.share(&context.pools);
         let settings =
             [("table", "a.b.events"), ("catalog.warehouse", "my lake"), ("catalog.aws.region", "eu-west-1")];
-        let mut destination = crate::open("iceberg+http://catalog/api", &settings, &context);
+        let mut destination = crate::iceberg::open("iceberg+http://catalog/api", &settings, &context);
         assert_refused(destination.test().await, "table.location");
         catalog.lock().unwrap().namespace_location = Some("s3://other");
         assert_refused(destination.write(&batch_of(0, 0, &[ROW])).await, "not allowed");

@@ -8,10 +8,10 @@ use delivery::destination::Context;
 use futures_util::future::join_all;
 use serde_json::json;
 
+use crate::iceberg::tables::{UPSERT, data_files, metadata, one, open, read};
+use crate::iceberg::{deliver, indexes, simulate};
 use crate::support::model::{Features, History};
 use crate::support::{batch, batch_of, record};
-use crate::tables::{UPSERT, data_files, metadata, one, open, read};
-use crate::{deliver, indexes, simulate};
 
 const ORDERED: [(&str, &str); 2] = [("defaults", "0.3"), ("mode", "upsert")];
 

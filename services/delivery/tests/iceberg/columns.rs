@@ -10,9 +10,9 @@ use schemas::framing::SchemaId;
 use schemas::{Format, Origin, Schema, Style};
 use serde_json::{Value, json};
 
+use crate::iceberg::tables::{data_files, disown, metadata, open, read};
+use crate::iceberg::{indexes, simulate};
 use crate::support::{batch, batch_of, record};
-use crate::tables::{data_files, disown, metadata, open, read};
-use crate::{indexes, simulate};
 
 /// Schemas whose ids are their positions.
 #[derive(Clone, Copy)]
@@ -280,10 +280,11 @@ async fn pyiceberg_and_duckdb_read_a_rewritten_table() {
         let url = format!("file://{}", directory.path().display());
         let settings = [&COPY[..], &[("write.mode", mode)]].concat();
         let mut destination =
-            crate::open(&format!("iceberg+{url}"), &settings, &crate::support::context(&[&url]));
+            crate::iceberg::open(&format!("iceberg+{url}"), &settings, &crate::support::context(&[&url]));
         change_types(&mut *destination).await;
         for reader in ["pyiceberg", "duckdb"] {
-            let found = crate::lake::read(reader, [&url, "", "id,code,price", "true"], "http://127.0.0.1:1");
+            let found =
+                crate::iceberg::lake::read(reader, [&url, "", "id,code,price", "true"], "http://127.0.0.1:1");
             assert_eq!(found, CHANGED_ROWS, "{reader}");
         }
     }

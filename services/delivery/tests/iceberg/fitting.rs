@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::columns::{COPY, type_of};
+use crate::iceberg::columns::{COPY, type_of};
+use crate::iceberg::tables::{disown, metadata, one, open, read};
+use crate::iceberg::{indexes, simulate};
 use crate::support::batch_of;
-use crate::tables::{disown, metadata, one, open, read};
-use crate::{indexes, simulate};
 
 const NEW: (&str, &str) = ("defaults", "0.3");
 

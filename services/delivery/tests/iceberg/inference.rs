@@ -7,11 +7,11 @@ use delivery::destination::Destination;
 use rows::Column;
 use serde_json::{Value, json};
 
-use crate::columns::{COPY, type_of};
+use crate::iceberg::columns::{COPY, type_of};
+use crate::iceberg::tables::{metadata, one, open, read};
+use crate::iceberg::{LOCATION, environment, simulate};
 use crate::support::model::Random;
 use crate::support::{batch, batch_of, record};
-use crate::tables::{metadata, one, open, read};
-use crate::{LOCATION, environment, simulate};
 
 const NEW: (&str, &str) = ("defaults", "0.3");
 

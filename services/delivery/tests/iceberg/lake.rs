@@ -116,7 +116,7 @@ impl Lake {
             ("aws.endpoint.url", &self.endpoint),
             ("aws.region", "us-east-1"),
         ];
-        crate::open(&format!("iceberg+{url}"), &[settings, &store].concat(), &self.context)
+        crate::iceberg::open(&format!("iceberg+{url}"), &[settings, &store].concat(), &self.context)
     }
 
     /// Starts a statement in Spark.

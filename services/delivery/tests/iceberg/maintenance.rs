@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::simulate;
+use crate::iceberg::simulate;
+use crate::iceberg::tables::{UPSERT, data_files, disown, metadata, one, open, read};
 use crate::support::{batch, record};
-use crate::tables::{UPSERT, data_files, disown, metadata, one, open, read};
 
 #[test]
 fn maintenance_bounds_the_files_and_the_metadata() {

@@ -6,11 +6,11 @@ use delivery::batch::Batch;
 use delivery::destination::Destination;
 use serde_json::{Value, json};
 
-use crate::columns::{CHANGED_ROWS, COPY, change_types};
-use crate::inference::{PRICES, add_prices};
-use crate::lake::{Lake, read};
+use crate::iceberg::columns::{CHANGED_ROWS, COPY, change_types};
+use crate::iceberg::inference::{PRICES, add_prices};
+use crate::iceberg::lake::{Lake, read};
+use crate::iceberg::{indexes, open};
 use crate::support::{batch, batch_of, context, record};
-use crate::{indexes, open};
 
 const PARTITIONS: [(&str, &str); 1] = [("partition.by", "day(seen), bucket(4, id), truncate(1, v)")];
 const UPSERT: [(&str, &str); 3] = [("mode", "upsert"), ("key.fields", "id"), ("snapshots.max", "2")];

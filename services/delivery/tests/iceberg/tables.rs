@@ -6,13 +6,13 @@ use delivery::destination::{Context, Destination};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
+use crate::iceberg::{LOCATION, deliver, environment, indexes, rows_of, simulate};
 use crate::support::{batch, batch_of, record};
-use crate::{LOCATION, deliver, environment, indexes, rows_of, simulate};
 
 pub(crate) const UPSERT: [(&str, &str); 2] = [("mode", "upsert"), ("key.fields", "id")];
 
 pub(crate) fn open(settings: &[(&str, &str)], context: &Context) -> Box<dyn Destination> {
-    crate::open(&format!("iceberg+{LOCATION}"), settings, context)
+    crate::iceberg::open(&format!("iceberg+{LOCATION}"), settings, context)
 }
 
 pub(crate) async fn read(context: &Context, names: &[&str]) -> Vec<String> {

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use delivery::destination::{Destination, Failure};
 use delivery::destinations::clickhouse;
 
+use crate::sinks::{indexes, later};
 use crate::support::{self, batch, batch_of, record};
-use crate::{indexes, later};
 
 struct Server {
     front: Child,
@@ -45,8 +45,8 @@ impl Server {
     }
 
     fn open_with(&self, table: &str, settings: &[(&str, &str)]) -> Box<dyn Destination> {
-        let settings = [&[crate::NEW, ("table", table)], settings].concat();
-        crate::open(
+        let settings = [&[crate::sinks::NEW, ("table", table)], settings].concat();
+        crate::sinks::open(
             clickhouse::open,
             &format!("clickhouse+{}", self.url),
             &settings,

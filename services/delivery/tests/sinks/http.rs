@@ -6,8 +6,8 @@ use delivery::options::Options;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::sinks::{expanded, indexes, local, mock, open, stopping};
 use crate::support::{TIME_MS, batch, batch_of, context, record};
-use crate::{expanded, indexes, local, mock, open, stopping};
 
 #[tokio::test]
 async fn a_webhook_gets_each_good_record_and_a_retry_has_the_same_id() {

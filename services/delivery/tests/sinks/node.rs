@@ -1,8 +1,8 @@
-//! A node of `target/release/weir` with the topics of one delivery, which writes to an object store in memory.
+//! A real node with the topics of one delivery, which writes to an object store in memory.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,11 +22,6 @@ use wire::client::ClusterOptions;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 pub(crate) const LETTERS: &str = "d.dead-letters";
-
-fn binary() -> PathBuf {
-    let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target");
-    std::env::var_os("CARGO_TARGET_DIR").map_or(target, PathBuf::from).join("release/weir")
-}
 
 pub(crate) async fn until(condition: impl AsyncFn() -> bool) {
     let reached = async {
@@ -59,7 +54,7 @@ fn launch(data: &Path) -> (Process, String) {
          log.retention.ms=-1 remote.log.manager.task.interval.ms=200 \
          remote.log.storage.system.enable=true"
     );
-    let mut command = Command::new(binary());
+    let mut command = Command::new(crate::binary::weir_binary());
     command.arg("server").args(settings.split(' ').flat_map(|setting| ["--set", setting]));
     std::fs::create_dir(data.join("tiered")).unwrap();
     command.args(["--set", &format!("log.dirs={}/logs", data.display())]);
@@ -199,7 +194,7 @@ impl Node {
     }
 
     pub(crate) fn command(&self, words: &str) {
-        let mut command = Command::new(binary());
+        let mut command = Command::new(crate::binary::weir_binary());
         let output =
             command.args(words.split(' ')).args(["--bootstrap-server", &self.address]).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -21,8 +21,8 @@ use delivery::options::Options;
 use futures_util::FutureExt;
 use rows::{Column, Row, RowError, Type, Value};
 
+use crate::sinks::{Server, indexes, mock, open};
 use crate::support::{batch, batch_of, context, record};
-use crate::{Server, indexes, mock, open};
 
 fn simulated(store: &SimStore) -> Context {
     let (context, store) = (context(&["s3://lake"]), store.clone());

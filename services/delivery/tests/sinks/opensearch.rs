@@ -10,8 +10,8 @@ use delivery::destinations::{endpoint::Endpoint, opensearch};
 use delivery::options::Options;
 use serde_json::{Value, json};
 
+use crate::sinks::{Server, indexes, later, local, mock, open};
 use crate::support::{batch, batch_of, record};
-use crate::{Server, indexes, later, local, mock, open};
 
 const INDEX: [(&str, &str); 1] = [("index", "logs-!{field:app}-!{timestamp:yyyy.MM.dd}")];
 

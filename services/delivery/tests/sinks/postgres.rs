@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::{Config, NoTls};
 
-use crate::indexes;
+use crate::sinks::indexes;
 use crate::support::{self, batch, batch_of, record};
 
 const PASSWORD: &str = "not-a-real-password";

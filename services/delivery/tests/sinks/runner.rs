@@ -9,7 +9,7 @@ use bucket::sim::Outage;
 use delivery::task::{self, Step, TaskError};
 use protocol::batch::Record;
 
-use crate::node::{LETTERS, Node, Running, definition, until};
+use crate::sinks::node::{LETTERS, Node, Running, definition, until};
 use crate::support;
 
 pub(crate) fn row(number: i32) -> String {

@@ -1,5 +1,4 @@
 //! Builds batches and contexts on the real host, for the tests of destinations.
-#![allow(dead_code, clippy::unwrap_used)] // Each test program uses a part of it.
 
 pub(crate) mod model;
 

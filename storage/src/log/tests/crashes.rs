@@ -17,9 +17,6 @@ use super::checks::{check, read_all};
 use super::model::{InFlight, Model, Stored};
 use super::*;
 
-// Makes cargo recompile this test program when the variable changes. See tools/rustc.sh.
-const _: Option<&str> = option_env!("OPTIMIZE_TESTS");
-
 const FAULT: &str = "the fault is not noticed";
 
 /// Injected bugs that the simulation must detect; see the tests at the end.

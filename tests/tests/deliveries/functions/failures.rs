@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Rig, numbers};
-use crate::support::Lake;
+use crate::deliveries::support::Lake;
 
 #[test]
 fn with_bisect_one_bad_record_among_a_thousand_reaches_the_failure_topic_alone() {

@@ -4,7 +4,7 @@ use tests::process::{free_port, runtimes};
 use tests::wait::LONG_WAIT;
 
 use super::{Program, Rig};
-use crate::support::{Lake, produce};
+use crate::deliveries::support::{Lake, produce};
 
 pub(super) const LOOPBACK: &str = "weir.delivery.allowed.destinations=loopback";
 

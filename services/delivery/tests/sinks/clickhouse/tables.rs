@@ -8,8 +8,8 @@ use delivery::destination::Failure;
 use rows::{Row, RowError, Value};
 
 use super::Server;
+use crate::sinks::{indexes, stopping};
 use crate::support::batch_of;
-use crate::{indexes, stopping};
 
 const AT_LEAST_ONCE: (&str, &str) = ("guarantee", "at-least-once");
 

@@ -3,9 +3,9 @@
 use delivery::batch::Record;
 
 use super::Server;
+use crate::sinks::{expanded, indexes, keyed_batch, later, stopping};
 use crate::support::model::{Features, History};
 use crate::support::{batch, record};
-use crate::{expanded, indexes, keyed_batch, later, stopping};
 
 const UPSERT: (&str, &str) = ("mode", "upsert");
 
@@ -106,7 +106,7 @@ async fn a_truncate_also_deletes_many_rows_of_another_writer() {
 #[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_truncate_keeps_the_rows_of_other_topics() {
     let server = Server::start();
-    for batch in crate::truncate_of_one_topic() {
+    for batch in crate::sinks::truncate_of_one_topic() {
         assert_eq!(server.open_with("t", &[("mode", "debezium")]).write(&batch).await, Ok(vec![]));
     }
     assert_eq!(server.sql("SELECT id FROM t FINAL"), "2\n");
@@ -117,7 +117,7 @@ async fn a_truncate_keeps_the_rows_of_other_topics() {
 async fn a_tombstone_does_not_choose_the_type_of_the_key() {
     let server = Server::start();
     let mut destination = server.open_with("t", &[UPSERT, ("key.fields", "id")]);
-    for batch in crate::tombstone_first() {
+    for batch in crate::sinks::tombstone_first() {
         assert_eq!(destination.write(&batch).await, Ok(vec![]));
     }
     assert_eq!(server.sql("SELECT id, toTypeName(id) FROM t FINAL"), "6|Int64\n");

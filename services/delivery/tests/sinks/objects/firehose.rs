@@ -7,8 +7,8 @@ use delivery::destination::Context;
 use rows::{ParquetReader, Value};
 
 use super::{decoded, simulated, written};
+use crate::sinks::{indexes, mock};
 use crate::support::{batch_of, context};
-use crate::{indexes, mock};
 
 #[tokio::test]
 async fn a_value_stays_as_it_is_unless_it_could_leave_its_prefix() {

@@ -8,8 +8,8 @@ use rows::ParquetReader;
 use serde_json::{Value, json};
 
 use super::{decoded, simulated, written};
+use crate::sinks::{indexes, open};
 use crate::support::batch_of;
-use crate::{indexes, open};
 
 const PARQUET: [(&str, &str); 2] = [("format", "parquet"), ("defaults", "0.3")];
 

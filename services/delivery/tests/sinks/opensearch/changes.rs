@@ -10,9 +10,9 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::fake;
+use crate::sinks::{NEW, expanded, indexes, keyed_batch, later, local, open, stopping};
 use crate::support::model::{Features, History};
 use crate::support::{batch, batch_of, record};
-use crate::{NEW, expanded, indexes, keyed_batch, later, local, open, stopping};
 
 const UPSERT: (&str, &str) = ("mode", "upsert");
 
@@ -242,7 +242,7 @@ async fn a_stop_leaves_the_documents_that_later_records_need() {
 #[tokio::test]
 async fn a_truncate_keeps_the_documents_of_other_topics() {
     let search = fake().await;
-    for batch in crate::truncate_of_one_topic() {
+    for batch in crate::sinks::truncate_of_one_topic() {
         assert_eq!(search.open("t", &[("mode", "debezium")]).write(&batch).await, Ok(vec![]));
     }
     assert_eq!(search.documents("t").await, [json!({ "id": 2 })]);

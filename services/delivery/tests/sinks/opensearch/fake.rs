@@ -10,7 +10,7 @@ struct Store(BTreeMap<[String; 2], (i64, Value)>);
 
 pub(super) async fn start() -> String {
     let mut store = Store::default();
-    crate::mock(move |path, body| (200, store.respond(path, body).to_string())).await.0
+    crate::sinks::mock(move |path, body| (200, store.respond(path, body).to_string())).await.0
 }
 
 fn place(item: &Value) -> [String; 2] {

@@ -7,7 +7,7 @@ use delivery::destination::Failure;
 use serde_json::json;
 
 use super::{DEBEZIUM, NEW, Server, UPSERT, open};
-use crate::indexes;
+use crate::sinks::indexes;
 use crate::support::model::{Features, History};
 use crate::support::{batch, batch_of, record};
 
@@ -289,7 +289,7 @@ async fn gaps_name_the_offsets_that_the_table_lacks(server: &Server) {
 
 async fn a_truncate_keeps_the_rows_of_other_topics(server: &Server) {
     for (table, delivery) in [("one_delivery", "test"), ("two_deliveries", "second")] {
-        for batch in crate::truncate_of_one_topic() {
+        for batch in crate::sinks::truncate_of_one_topic() {
             let settings = [DEBEZIUM, &[("positions.table", "of_topics")]].concat();
             assert_eq!(open(server.port, table, &settings).write(&batch).await, Ok(vec![]));
             server.sql(&format!("UPDATE of_topics SET name = '{delivery}' WHERE topic = 'other'")).await;
@@ -299,7 +299,7 @@ async fn a_truncate_keeps_the_rows_of_other_topics(server: &Server) {
 }
 
 async fn a_tombstone_does_not_choose_the_type_of_the_key(server: &Server) {
-    for batch in crate::tombstone_first() {
+    for batch in crate::sinks::tombstone_first() {
         let mut destination = open(server.port, "compacted", &[UPSERT, &[("key.fields", "id")]].concat());
         assert_eq!(destination.write(&batch).await, Ok(vec![]));
     }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::changes::keyed;
 use super::{DEBEZIUM, NEW, PASSWORD, Server, UPSERT, open};
-use crate::indexes;
+use crate::sinks::indexes;
 use crate::support::{batch, batch_of};
 
 #[tokio::test]
@@ -29,14 +29,14 @@ async fn new_and_existing_tables_take_real_data() {
 }
 
 async fn many_tables_share_four_connections(server: &Server) {
-    let context = crate::local();
+    let context = crate::sinks::local();
     let url = format!("postgres://127.0.0.1:{}/postgres", server.port);
     let write = async |number: u128| {
         let table = format!("many_{number}");
         let settings = [("user", "weir"), ("secret.password", PASSWORD), ("table", &table)];
         let mut batch = batch_of(0, 0, &[r#"{"n":1}"#]);
         batch.plan.delivery_id.0 = number;
-        let mut destination = crate::open(postgres::open, &url, &settings, &context);
+        let mut destination = crate::sinks::open(postgres::open, &url, &settings, &context);
         assert_eq!(destination.write(&batch).await, Ok(vec![]));
         destination
     };
@@ -279,7 +279,7 @@ async fn a_string_with_a_schema_is_the_text_of_a_json_column(server: &Server) {
 }
 
 async fn errors_say_what_is_wrong_with_a_key(server: &Server) {
-    let batch = crate::keyed_batch(0, &[r#"{"id":1}|{}"#, r#"{"id":1,"t":2}|{}"#]);
+    let batch = crate::sinks::keyed_batch(0, &[r#"{"id":1}|{}"#, r#"{"id":1,"t":2}|{}"#]);
     let rejections = open(server.port, "grown", UPSERT).write(&batch).await.unwrap();
     assert!(rejections[0].reason.contains(r#"has the fields ["id", "t"]"#), "{rejections:?}");
     server.sql("CREATE TABLE late (id int PRIMARY KEY DEFERRABLE)").await;

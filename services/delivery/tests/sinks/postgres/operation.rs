@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::changes::keyed;
 use super::{NEW, PASSWORD, Server, UPSERT, open};
+use crate::sinks::{indexes, stopping};
 use crate::support::{batch, batch_of};
-use crate::{indexes, stopping};
 
 const ROW: &[&str] = &[r#"{"n":1}"#];
 
@@ -27,7 +27,7 @@ async fn deliveries_continue_on_a_busy_or_replaced_server() {
 }
 
 async fn locked_tables_leave_connections_for_the_others(server: &Server) {
-    let context = crate::local();
+    let context = crate::sinks::local();
     let url = format!("postgres://127.0.0.1:{}/postgres", server.port);
     let write = async |table: u128, number: u64| {
         let name = format!("t{table}");
@@ -35,7 +35,7 @@ async fn locked_tables_leave_connections_for_the_others(server: &Server) {
             [("user", "weir"), ("secret.password", PASSWORD), ("table", &name), ("mode", "upsert")];
         let mut batch = batch(number, keyed(&[(1, ROW[0])]));
         batch.plan.delivery_id.0 = table;
-        crate::open(postgres::open, &url, &settings, &context).write(&batch).await
+        crate::sinks::open(postgres::open, &url, &settings, &context).write(&batch).await
     };
     for table in 0..5 {
         assert_eq!(write(table, 0).await, Ok(vec![]));

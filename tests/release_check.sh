@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# Runs make targets one after the other, and ends with a table of their results: release_check.sh SUITE...
+#
+# A suite that has passed with the same sources and variables of make does not run again.
+# To start over, delete target/release-check.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+[ $# != 0 ] || { echo "release-check: SUITES is empty; \`make help-all\` lists the suites" >&2; exit 2; }
+
+# A test whose program is missing fails, and is not skipped.
+export CI=true
+
+inputs() {
+  git rev-parse 'HEAD^{tree}'
+  git diff --binary HEAD
+  git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum
+  [ -z "${WEIR_BINARY:-}" ] || sha256sum < "$WEIR_BINARY"
+  # A shortened run, such as one with FAULTS=1, must not count for the full one.
+  grep -oE '[A-Z_]+=(\\.|[^ ])*' <<< "${MAKEFLAGS:-}" | grep -v '^SUITES=' | sort || true
+}
+
+results=target/release-check/$(inputs | sha256sum | cut -c-12)
+mkdir -p "$results"
+
+has_passed() { grep -qs '^passed ' "$results/$1.result"; }
+
+run_suite() {
+  local began=$SECONDS result=passed
+  echo "release-check: running $1; its output is in $results/$1.log"
+  rm -f "$results/$1.result"
+  make --no-print-directory "$1" > "$results/$1.log" 2>&1 < /dev/null || result=FAILED
+  echo "$result $((SECONDS - began))" > "$results/$1.result"
+  has_passed "$1" || tail -n 20 "$results/$1.log"
+}
+
+print_table() {
+  local suite result seconds row='%-22s %-12s %8s\n'
+  # shellcheck disable=SC2059
+  printf "\n$row" suite result seconds
+  for suite in "${suites[@]}"; do
+    result=unfinished seconds=-
+    [ ! -e "$results/$suite.result" ] || read -r result seconds < "$results/$suite.result"
+    # shellcheck disable=SC2059
+    printf "$row" "$suite" "$result" "$seconds"
+  done
+  echo "The logs are in $results."
+}
+
+suites=("$@")
+trap print_table EXIT
+trap 'exit 130' INT TERM
+status=0
+for suite in "${suites[@]}"; do
+  has_passed "$suite" || run_suite "$suite"
+  has_passed "$suite" || status=1
+done
+exit "$status"

@@ -1,0 +1,20 @@
+//! Tests of the `weir` command against real nodes.
+
+mod acl_import;
+mod admin;
+mod basics;
+mod cluster;
+mod cluster_size;
+mod delivery;
+mod dry_run;
+mod failures;
+mod grammar;
+mod group;
+mod internal_topics;
+mod profile;
+mod rebalance;
+mod records;
+mod saved_files;
+mod schema;
+mod storage;
+mod transaction;
