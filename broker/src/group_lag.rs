@@ -22,7 +22,7 @@ use coordinator::{GroupMeasure, TopicPartition};
 use host::Mutex;
 use metadata::deliveries::group_of;
 use metadata::ownership::delivery_of_group;
-use protocol::{Str, bounds};
+use protocol::{CollectMap, Str, bounds};
 use wire::client::{ClientSecurity, TimeoutGrowth};
 
 use crate::group_coordinator::{GroupCoordinator, share_key};
@@ -261,7 +261,7 @@ impl GroupLag {
     fn judge(&self, lags: &mut Lags, is_all: bool) {
         let readers = self.logs.replicas.holds.readers(&self.logs.metadata.current());
         let deliveries: BTreeMap<&str, _> =
-            readers.iter().map(|it| (it.delivery.name.as_str(), it)).collect();
+            readers.iter().map(|it| (it.delivery.name.as_str(), it)).collect_map();
         let mut memory = self.memory.lock();
         let now_ms = lags.now_ms;
         let mut seen = BTreeMap::new();

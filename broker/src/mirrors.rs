@@ -45,7 +45,7 @@ use metadata::pair::calls::{Call, Failure, Reply};
 use metadata::{Image, Mirror};
 use protocol::ids::PartitionId;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 use tracing::Instrument;
 use wire::client::Cluster;
 
@@ -120,7 +120,7 @@ impl Mirrors {
         let copied =
             running.iter().filter(|(_, it)| it.pair_state.is_none_or(|(phase, _)| phase == Phase::Standby));
         let former: BTreeMap<Str, Arc<MirrorStatus>> =
-            copied.map(|(name, it)| (name.clone(), Arc::clone(&it.status))).collect();
+            copied.map(|(name, it)| (name.clone(), Arc::clone(&it.status))).collect_map();
         running.retain(|name, mirror| wanted.get(name).is_some_and(|values| **values == *mirror.values));
         for (name, values) in wanted {
             let pair_state = image.configs.pair_of(&name).map(|pair| (pair.phase, pair.promotion));

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host::Instant;
-use protocol::Str;
 use protocol::messages::broker_heartbeat_request::QuotaUse;
 use protocol::messages::broker_heartbeat_response::QuotaShare;
+use protocol::{CollectMap, Str};
 
 /// How long a broker's reported demand remains valid.
 const REPORT_VALIDITY: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ impl ClusterQuotas {
         self.0.insert(broker, DemandReport { at: now, wanted });
         let share = |own: &QuotaUse| {
             let wanted = |(id, report): (&i32, &DemandReport)| Some((*id, *report.wanted.get(&own.account)?));
-            let all: BTreeMap<i32, i64> = self.0.iter().filter_map(wanted).collect();
+            let all: BTreeMap<i32, i64> = self.0.iter().filter_map(wanted).collect_map();
             let share = distribute(own.limit, &all).get(&broker).copied().unwrap_or_default();
             QuotaShare { account: own.account.clone(), share, ..Default::default() }
         };

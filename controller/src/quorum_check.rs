@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use host::{Backoff, Instant};
 use metadata::features::KRAFT_VERSION;
+use protocol::CollectMap;
 
 use crate::node::Node;
 use crate::raft::batches::DYNAMIC_VOTERS;
@@ -61,7 +62,7 @@ pub(crate) fn voters_differ(node: &Node, metrics: &Metrics) -> Option<String> {
 pub(crate) async fn check_controllers(node: Arc<Node>) {
     let named = node.voters.iter().map(|(id, address)| (address.clone(), Some(*id)));
     let servers = node.bootstrap_servers.iter().map(|address| (address.clone(), None));
-    let mut unproven: BTreeMap<String, Option<i32>> = named.chain(servers).collect();
+    let mut unproven: BTreeMap<String, Option<i32>> = named.chain(servers).collect_map();
     let others = unproven.keys().filter(|address| **address != node.advertised_address).count();
     let mut seen = Seen { others, ..Seen::default() };
     let mut backoff = Backoff::new(node.host.entropy(), ROUND, ROUND_MAX);

@@ -24,7 +24,7 @@ use metadata::features::KRAFT_VERSION;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::rt::Instant as _;
-use protocol::{ErrorCode, bounds};
+use protocol::{CollectMap, ErrorCode, bounds};
 
 use crate::decide::{self, Refusal};
 use crate::node::Node;
@@ -70,7 +70,7 @@ fn voters_of(membership: &Membership) -> BTreeSet<RaftId> {
 }
 
 fn nodes_of(membership: &Membership) -> BTreeMap<RaftId, Voter> {
-    membership.nodes().map(|(id, node)| (*id, node.clone())).collect()
+    membership.nodes().map(|(id, node)| (*id, node.clone())).collect_map()
 }
 
 fn members(voters: BTreeSet<RaftId>, nodes: BTreeMap<RaftId, Voter>) -> QuorumChange {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use broker::{BrokerConfig, HttpConfig};
 use controller::ControllerConfig;
-use protocol::ClusterId;
 use protocol::config::{self, Configs, EndpointError, SecurityProtocol, SecurityProtocols, parse_listeners};
+use protocol::{ClusterId, CollectMap};
 use tokio::sync::oneshot;
 
 use self::controller_config::controller_config;
@@ -194,7 +194,7 @@ fn with_defaults(settings: &Settings, notes: &mut Vec<String>) -> BTreeMap<Strin
 
 /// All of `server.properties`.
 pub(crate) fn properties_of(config: &ControllerConfig) -> BTreeMap<String, String> {
-    config.properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    config.properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect_map()
 }
 
 /// `broker.id` is the former name of `node.id`. If they differ, `node.id` wins; Kafka rejects that.

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use protocol::CollectMap;
 use protocol::properties::{self, PropertiesError, Property};
 use protocol::text_file::{is_blank, trim};
 
@@ -95,7 +96,7 @@ impl Settings {
         environment: impl Iterator<Item = (String, String)>,
         sets: &[String],
     ) -> Result<Settings, Error> {
-        let environment: BTreeMap<String, String> = environment.collect();
+        let environment: BTreeMap<String, String> = environment.collect_map();
         let is_container = environment.get(container::VARIABLE).is_some_and(|value| value == "true");
         let mut settings = Settings { no_file: file.is_none(), is_container, ..Settings::default() };
         let mounted =

@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 
 use host::{Instant, Mutex};
-use protocol::Str;
 use protocol::messages::broker_heartbeat_request::QuotaUse;
 use protocol::messages::broker_heartbeat_response::QuotaShare;
+use protocol::{CollectMap, Str};
 
 /// The maximum number of accounts per heartbeat. Further accounts keep an equal share.
 const USES_MAX: usize = 2000;
@@ -95,7 +95,7 @@ impl ClusterShares {
 
     /// Applies the shares that the controller assigned, and the current number of brokers.
     pub fn set(&self, shares: &[QuotaShare], brokers: usize) {
-        let shares: BTreeMap<_, _> = shares.iter().map(|share| (&share.account, share.share)).collect();
+        let shares = shares.iter().map(|share| (&share.account, share.share)).collect_map();
         let mut state = self.0.lock();
         state.brokers = brokers;
         for (name, account) in &mut state.uses {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use host::Mutex;
-use protocol::ErrorCode;
+use protocol::{CollectMap, ErrorCode};
 use tracing::level_filters::LevelFilter;
 
 const ROOT: &str = "root";
@@ -66,7 +66,7 @@ impl LogLevels {
 
     fn loggers(&self) -> Levels {
         let initial = self.directives().map(|(_, logger, level)| (logger.to_owned(), level.to_uppercase()));
-        let mut levels: Levels = initial.chain(self.changed.lock().clone()).collect();
+        let mut levels: Levels = initial.chain(self.changed.lock().clone()).collect_map();
         let of_root = levels.entry(ROOT.to_owned()).or_insert_with(|| "OFF".to_owned()).clone();
         for &name in &self.crates {
             levels.entry(name.to_owned()).or_insert_with(|| of_root.clone());

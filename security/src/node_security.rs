@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use host::Host;
 use metadata::acls::Authorizer as Rules;
+use protocol::CollectMap;
 use protocol::config::SecurityProtocol;
 use tokio::sync::{mpsc, oneshot};
 use wire::client::ClientSecurity;
@@ -319,7 +320,7 @@ impl NodeSecurity {
     fn save_stores(&self) {
         let of_links = self.links.iter().map(|it| (it.listener.as_str(), (it.protocol, &it.applied)));
         let of_listeners = self.listeners.iter().map(|it| (it.name.as_str(), (it.protocol, &it.applied)));
-        for (name, (protocol, applied)) in of_links.chain(of_listeners).collect::<BTreeMap<_, _>>() {
+        for (name, (protocol, applied)) in of_links.chain(of_listeners).collect_map() {
             self.settings.save_stores((name, protocol), applied);
         }
     }

@@ -10,6 +10,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use host::Mutex;
+use protocol::CollectMap;
 
 use crate::settings::group_of;
 
@@ -48,7 +49,7 @@ impl SavedStores {
         let Some(path) = &self.0 else { return };
         let is_dynamic =
             |(name, value): &(&String, &String)| group_of(name) != *name && of_file.get(*name) != Some(value);
-        let dynamic: BTreeMap<&String, &String> = applied.iter().filter(is_dynamic).collect();
+        let dynamic: BTreeMap<&String, &String> = applied.iter().filter(is_dynamic).collect_map();
         let _writing = WRITING.lock();
         let result = match dynamic.is_empty() {
             true if path.exists() => std::fs::remove_file(path),

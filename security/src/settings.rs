@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use metadata::configs::Values;
 use metadata::{ConfigResource, Configs};
+use protocol::CollectMap;
 use protocol::config::{SecurityProtocol, for_listener};
 use wire::client::{ClientSecurity, file_of_url};
 use wire::{ListenerSecurity, NoCredentials, TokenKeys, unsupported_setting};
@@ -46,7 +47,7 @@ pub(crate) fn of_layers(
     const CLIENT_AUTH: &str = "ssl.client.auth";
     let set = layers.into_iter().flatten();
     let mut all: BTreeMap<&str, &str> =
-        properties.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        properties.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect_map();
     set.for_each(|values| all.extend(values.iter().map(|(name, value)| (name.as_str(), value.as_str()))));
     let mut settings = for_listener(&all, listener);
     // A SASL client presents a certificate only if the listener's own setting asks for one (KIP-684).
@@ -79,7 +80,7 @@ pub(crate) fn of_client(
 pub fn unusable_setting(name: &str, value: &str) -> Option<String> {
     const MECHANISMS: &str = "sasl.enabled.mechanisms";
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
+        pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map()
     }
     let listener_error = |settings: BTreeMap<String, String>| {
         let protocol = SecurityProtocol::SaslPlaintext;
@@ -154,7 +155,7 @@ pub(crate) fn apply_valid<T, E>(
             let kept = applied.iter().filter(|(name, _)| group_of(name) != group.as_str());
             let new = wanted.iter().filter(|(name, _)| group_of(name) == group.as_str());
             let candidate: BTreeMap<String, String> =
-                kept.chain(new).map(|(name, value)| (name.clone(), value.clone())).collect();
+                kept.chain(new).map(|(name, value)| (name.clone(), value.clone())).collect_map();
             let Ok(built) = build(&candidate) else { return true };
             *applied = candidate;
             latest = Some(built);

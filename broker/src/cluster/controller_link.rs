@@ -32,7 +32,7 @@ use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
     EnvelopeRequest,
 };
-use protocol::{ErrorCode, Request, bounds};
+use protocol::{CollectMap, ErrorCode, Request, bounds};
 use tokio::sync::{Notify, watch};
 use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target};
 
@@ -160,7 +160,7 @@ impl ControllerLink {
         };
         let known = |target: &Target| KnownController::new(host, target, &options, true);
         let lines: BTreeMap<i32, KnownController> =
-            endpoints.nodes.iter().map(|(id, t)| (*id, known(t))).collect();
+            endpoints.nodes.iter().map(|(id, t)| (*id, known(t))).collect_map();
         // Prefer controllers whose ids are known.
         let first = lines.keys().find(|id| **id >= 0).or(lines.keys().next_back());
         let first = *first.expect("a cluster has a controller");

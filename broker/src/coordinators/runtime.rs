@@ -10,10 +10,10 @@ use std::time::Duration;
 use coordinator::{Machine, Producer, Ticket};
 use host::{Host, Mutex};
 use metadata::{Changes, Image};
-use protocol::ErrorCode;
 use protocol::batch::Compression;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
+use protocol::{CollectMap, ErrorCode};
 use storage::VerificationGuard;
 use wire::client::ClientSecurity;
 
@@ -243,7 +243,7 @@ impl<K: Kind> Coordinator<K> {
             .map(|(topic_id, partition, p)| {
                 (partition, (PartitionId { topic_id, partition }, p.leader_epoch))
             })
-            .collect();
+            .collect_map();
         let mut shards = self.shards.lock();
         shards.retain(|index, shard| {
             let stays = led.get(index) == Some(&(shard.partition.id, shard.leader_epoch));

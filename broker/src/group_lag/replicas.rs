@@ -10,7 +10,7 @@ use protocol::ids::{Offset, PartitionId};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic, UnreadReader};
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, UnreadBacklog};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use protocol::{ErrorCode, Str, bounds};
+use protocol::{CollectMap, ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
 
 use super::backlog::{Backlog, Lookups, Reader};
@@ -157,7 +157,7 @@ pub(crate) async fn high_watermarks(
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> BTreeMap<TopicPartition, Offset> {
     let all = offsets(group_lag, partitions, |_| true).await;
-    all.into_iter().map(|(partition, offsets)| (partition, offsets.high_watermark)).collect()
+    all.into_iter().map(|(partition, offsets)| (partition, offsets.high_watermark)).collect_map()
 }
 
 async fn offsets(
@@ -194,7 +194,7 @@ async fn query_leaders(group_lag: &GroupLag, image: &Image, queries: BTreeMap<i3
     let calls = queries
         .into_iter()
         .map(|(leader, query)| async move { query_leader(group_lag, image, leader, &query).await });
-    join_all(calls).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().collect_map()
 }
 
 /// Queries another broker about the partitions that it leads. After a time-out, their values are unknown.
@@ -228,7 +228,7 @@ async fn query_leader(group_lag: &GroupLag, image: &Image, leader: i32, query: &
             let backlogs = backlogs_of(query.get(&key)?, &reported, now_ms);
             Some((key, (offsets_of(&reported), backlogs)))
         })
-        .collect()
+        .collect_map()
 }
 
 fn request(query: &LagQuery) -> ListOffsetsRequest {
@@ -302,7 +302,7 @@ fn backlogs_of(
         .zip(response.unread_for_and_expires_in_ms.chunks_exact(2))
         .enumerate()
         .filter_map(backlog)
-        .collect()
+        .collect_map()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coordinator::TopicPartition;
 use coordinator::share_state::{ShareKey, ShareState};
-use protocol::{ErrorCode, Str, bounds};
+use protocol::{CollectMap, ErrorCode, Str, bounds};
 
 use super::backlog::Reader;
 use super::{GroupLag, GroupLags, Lags, PartitionLag, replicas};
@@ -70,6 +70,6 @@ impl GroupLag {
         }
         let mut groups = [GroupLags { id: group.clone(), partitions, ..GroupLags::default() }];
         replicas::fill_in(self, &mut groups).await;
-        groups[0].partitions.iter().filter_map(|lag| Some((lag.partition.clone(), lag.lag()?))).collect()
+        groups[0].partitions.iter().filter_map(|lag| Some((lag.partition.clone(), lag.lag()?))).collect_map()
     }
 }

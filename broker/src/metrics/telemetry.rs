@@ -27,7 +27,7 @@ use protocol::batch::{Compression, decompress};
 use protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
 };
-use protocol::{ErrorCode, Str, Uuid, bounds};
+use protocol::{CollectMap, ErrorCode, Str, Uuid, bounds};
 use wire::{Context, Peer};
 
 use crate::metrics::names;
@@ -270,7 +270,7 @@ impl State {
         self.configs = Some(Arc::clone(configs));
         let resources = configs.iter().filter(|(resource, _)| resource.kind == ResourceType::CLIENT_METRICS);
         let values: BTreeMap<Str, Arc<Values>> =
-            resources.map(|(resource, values)| (resource.name.clone(), Arc::clone(values))).collect();
+            resources.map(|(resource, values)| (resource.name.clone(), Arc::clone(values))).collect_map();
         if values == self.values {
             return;
         }

@@ -7,7 +7,7 @@ use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ApiKey, ErrorCode, Str, Uuid, bounds};
+use protocol::{ApiKey, CollectMap, ErrorCode, Str, Uuid, bounds};
 use wire::client::{CallError, ClusterError, Node};
 
 use super::copying::to_message;
@@ -169,7 +169,7 @@ fn match_responses(
     version: i16,
     response: FetchResponse,
 ) -> Vec<(FetchItem, PartitionData)> {
-    let by_name: BTreeMap<_, &FetchItem> = items.iter().map(|one| (one.called(version), one)).collect();
+    let by_name: BTreeMap<_, &FetchItem> = items.iter().map(|one| (one.called(version), one)).collect_map();
     let mut found = Vec::new();
     for topic in response.responses {
         for data in topic.partitions {

@@ -19,7 +19,7 @@ use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataResponse,
 };
-use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str, Uuid, bounds};
+use protocol::{CLEANUP_POLICY, CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
 use tiered::backup::SCHEMAS_TOPIC;
 
 use super::copying::Copying;
@@ -324,7 +324,7 @@ async fn configs_at_source(
 /// The configs of a copy unless it gets others from the source. Retention must not delete schemas.
 fn required_configs(topic: &str) -> TopicConfigs {
     let compacted = (Str::from_static(CLEANUP_POLICY), Str::from_static("compact"));
-    (topic == SCHEMAS_TOPIC).then_some(compacted).into_iter().collect()
+    (topic == SCHEMAS_TOPIC).then_some(compacted).into_iter().collect_map()
 }
 
 fn is_copied(name: &str) -> bool {

@@ -13,9 +13,9 @@ use metadata::Image;
 use metadata::acls::{self, Authorizer, Requester};
 use metadata::configs::Configs;
 use metadata::deliveries::{Delivery, OWNER, OWNER_ADDRESS, PENDING, RESET, RESTORED, Selection, group_of};
-use protocol::Str;
 use protocol::access::{Operation, Principal, Resource};
 use protocol::ids::{Offset, PartitionId};
+use protocol::{CollectMap, Str};
 
 /// How long after its last change a restored delivery holds records without permissions.
 const ACL_WAIT_MS: u64 = 24 * 3_600_000;
@@ -106,7 +106,7 @@ impl Holds {
             state.configs = Arc::clone(&image.configs);
             let former = std::mem::take(&mut state.readers).into_values().flatten();
             let mut former: BTreeMap<Str, Arc<Reader>> =
-                former.map(|it| (it.delivery.name.clone(), it)).collect();
+                former.map(|it| (it.delivery.name.clone(), it)).collect_map();
             for delivery in Delivery::all(image) {
                 let unchanged = former.remove(&delivery.name).filter(|it| it.delivery == delivery);
                 let compile = || Some(Arc::new(Reader { selection: delivery.selection().ok()?, delivery }));

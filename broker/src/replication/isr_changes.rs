@@ -15,7 +15,7 @@ use host::{Host, Mutex};
 use protocol::ids::PartitionId;
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
-use protocol::{ErrorCode, Uuid, bounds};
+use protocol::{CollectMap, ErrorCode, Uuid, bounds};
 use tokio::sync::Notify;
 
 use crate::cluster::controller_link::ControllerLink;
@@ -73,7 +73,7 @@ impl IsrChanges {
             .iter()
             .flat_map(|response| &response.topics)
             .flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic_id, p.partition_index), p)))
-            .collect();
+            .collect_map();
         let mut again = false;
         for (id, (partition, change)) in changes {
             let of_one = match (whole, reported.get(&(id.topic_id, id.partition))) {

@@ -22,7 +22,7 @@ use metadata::configs::ResourceType;
 use metadata::{Changes, Image, Topic};
 use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
-use protocol::{Str, Uuid, bounds};
+use protocol::{CollectMap, Str, Uuid, bounds};
 use storage::{CheckpointKind, Log, LogCheckpoint, LogFiles, OpenError};
 use tiered::RemoteStore;
 use tokio::sync::Notify;
@@ -463,7 +463,7 @@ impl Replicas {
     fn checkpoints(&self, log_dir: &Path) -> BTreeMap<(String, i32), LogCheckpoint> {
         let partitions = self.partitions.read().expect("no code that holds this lock panics");
         let of_dir = partitions.values().filter(|partition| partition.is_checkpointed_in(log_dir));
-        of_dir.map(|p| ((p.topic.to_string(), p.id.partition), p.checkpoint())).collect()
+        of_dir.map(|p| ((p.topic.to_string(), p.id.partition), p.checkpoint())).collect_map()
     }
 
     /// Closes all logs, so later appends fail. Checkpoints written afterwards mark all records as durable.

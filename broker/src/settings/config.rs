@@ -15,7 +15,7 @@ use metadata::{ConfigResource, Image};
 use protocol::config::{
     Configs, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, parse_listeners,
 };
-use protocol::{ClusterId, Str};
+use protocol::{ClusterId, CollectMap, Str};
 use security::{AuditLog, TextFetcher};
 use tiered::backup::BackupKey;
 use wire::client::AwsCredentialSource;
@@ -145,7 +145,7 @@ impl BrokerConfig {
         let of_all = self.server.set_values().map(|(name, value)| (name.to_owned(), value.to_string()));
         let of_listeners =
             self.server.of_listeners().map(|(name, value)| (name.to_owned(), value.to_string()));
-        of_all.chain(of_listeners).collect()
+        of_all.chain(of_listeners).collect_map()
     }
 
     /// The security protocol of the inter-broker listener.

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::balancer::{DISK_PERCENT, LEADER_RACK};
+use protocol::CollectMap;
 use wire::client::NamedPartition;
 
 pub use self::cordons::{cordon, revert_cordon, uncordon};
@@ -160,7 +161,7 @@ impl Balance {
 
     fn propose(&self, layout: &Layout, plan: Plan) -> Proposal {
         let mut proposal = Proposal::default();
-        let moves: BTreeMap<usize, _> = plan.moves.iter().map(|step| (step.partition, step)).collect();
+        let moves: BTreeMap<usize, _> = plan.moves.iter().map(|step| (step.partition, step)).collect_map();
         for (at, partition) in layout.partitions.iter().enumerate() {
             let before = partition.brokers();
             let step = moves.get(&at);

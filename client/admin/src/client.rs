@@ -7,7 +7,7 @@ use ::client::ClientError;
 use host::Host;
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::{ApiKey, ErrorCode, Request, Str, Uuid};
+use protocol::{ApiKey, CollectMap, ErrorCode, Request, Str, Uuid};
 use wire::client::{ClientSecurity, Cluster, ClusterOptions, ConnectionOptions, Node, NodeOptions};
 
 use crate::error::{check, check_resource};
@@ -169,7 +169,7 @@ impl Client {
     /// The names of all topics by their ids.
     pub async fn topic_names(&self) -> Result<BTreeMap<Uuid, Str>, AdminError> {
         let topics = self.metadata(None).await?.topics;
-        Ok(topics.into_iter().filter_map(|t| Some((t.topic_id, t.name?.detached()))).collect())
+        Ok(topics.into_iter().filter_map(|t| Some((t.topic_id, t.name?.detached()))).collect_map())
     }
 
     /// The metadata of one topic. Waits for leader elections in progress.

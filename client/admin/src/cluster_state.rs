@@ -11,7 +11,7 @@ use protocol::messages::{
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 use wire::client::NamedPartition;
 
 use crate::client::Client;
@@ -303,7 +303,7 @@ pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, Admi
         rack: b.rack.as_ref().map(Str::to_string),
         is_fenced: b.is_fenced,
     };
-    Ok(response.brokers.iter().map(|b| (b.broker_id, state(b))).collect())
+    Ok(response.brokers.iter().map(|b| (b.broker_id, state(b))).collect_map())
 }
 
 /// The registered brokers that are down or still starting. Metadata responses omit them.
@@ -331,7 +331,7 @@ pub async fn reassignments(
             let name = topic.name;
             topic.partitions.into_iter().map(move |p| ((name.clone(), p.partition_index), p))
         };
-    Ok(response.topics.into_iter().flat_map(named).collect())
+    Ok(response.topics.into_iter().flat_map(named).collect_map())
 }
 
 /// `min.insync.replicas` by topic. Omits topics that were deleted meanwhile.

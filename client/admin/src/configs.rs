@@ -4,13 +4,13 @@ pub mod effects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Str;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
+use protocol::{CollectMap, Str};
 
 use crate::client::Client;
 use crate::error::{check, check_about, check_resource};
@@ -140,7 +140,7 @@ pub async fn set_values(
     name: &str,
 ) -> Result<BTreeMap<String, Option<String>>, AdminError> {
     let configs = own(client, kind, name, &[]).await?.into_iter();
-    Ok(configs.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))).collect())
+    Ok(configs.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))).collect_map())
 }
 
 /// The value of a config for each topic that has one, and whose configs the user may describe.

@@ -22,7 +22,7 @@ use protocol::messages::describe_log_dirs_response::SourceStatus;
 use protocol::messages::{
     DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use protocol::{ErrorCode, Str, config};
+use protocol::{CollectMap, ErrorCode, Str, config};
 use wire::client::NamedPartition;
 
 use crate::client::Client;
@@ -252,7 +252,7 @@ pub fn left_out(statuses: &[SourceStatus]) -> Vec<String> {
 pub async fn ends(client: &Client, known: &Known, name: &str) -> BTreeMap<NamedPartition, i64> {
     let own = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name).map(|(key, _)| key.clone());
     let ends = client.cluster.offsets_for(own, LATEST).await;
-    ends.into_iter().filter_map(|(key, end)| Some((key, end.ok()?))).collect()
+    ends.into_iter().filter_map(|(key, end)| Some((key, end.ok()?))).collect_map()
 }
 
 pub async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<Ends, AdminError> {

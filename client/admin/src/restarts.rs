@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::CollectMap;
 use protocol::messages::DescribeQuorumResponse;
 
 use crate::client::Client;
@@ -82,7 +83,7 @@ fn of(brokers: &BTreeMap<i32, BrokerState>, quorum: &DescribeQuorumResponse) -> 
         port: b.port,
         voter: None,
     };
-    let mut nodes: BTreeMap<i32, ClusterNode> = brokers.iter().map(|b| (*b.0, broker(b))).collect();
+    let mut nodes: BTreeMap<i32, ClusterNode> = brokers.iter().map(|b| (*b.0, broker(b))).collect_map();
     let Some(log) = quorum.topics.iter().flat_map(|t| &t.partitions).next() else {
         return nodes.into_values().collect();
     };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 use wire::client::{
     Cluster, ClusterError, DOWNLOAD_POLL_INTERVAL, EARLIEST_LOCAL, FetchOptions, Fetched, LATEST,
     NamedPartition, Node, fetch_request,
@@ -122,7 +122,7 @@ impl Fetch {
         ClusterError::check(|| self.node.name().to_owned(), response.error_code, None)?;
         // Depending on its version, the response has either names or ids.
         let names: BTreeMap<Uuid, &Str> =
-            self.wanted.iter().map(|it| (it.topic_id, &it.partition.0)).collect();
+            self.wanted.iter().map(|it| (it.topic_id, &it.partition.0)).collect_map();
         let mut found = BTreeMap::new();
         let mut is_empty = true;
         for topic in response.responses {

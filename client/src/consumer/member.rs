@@ -12,7 +12,7 @@ use std::time::Duration;
 use host::Mutex;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{CollectMap, ErrorCode, Str, Uuid};
 use tokio::sync::Notify;
 use wire::client::{ClusterError, NamedPartition};
 
@@ -277,7 +277,7 @@ impl Shared {
         let view = self.connections.cluster.view();
         let mut state = self.state();
         let mut names: BTreeMap<Uuid, &Str> =
-            state.target.iter().map(|((name, _), id)| (*id, name)).collect();
+            state.target.iter().map(|((name, _), id)| (*id, name)).collect_map();
         names.extend(self.topics.iter().filter_map(|name| Some((view.topics.get(name)?.id, name))));
         let mut target = Assignment::new();
         for (id, indexes) in assignment {

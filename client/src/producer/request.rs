@@ -8,7 +8,7 @@ use protocol::ids::{Offset, ProducerId};
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{ApiVersionsRequest, ProduceRequest, ProduceResponse};
-use protocol::{ApiKey, Str, Uuid};
+use protocol::{ApiKey, CollectMap, Str, Uuid};
 use wire::client::{CallError, ClusterError, Leader, Node};
 
 use super::partition::{Attempt, AttemptId, Content, Identity};
@@ -100,7 +100,7 @@ fn by_partition<'a>(
     request: &ProduceRequest,
     response: &'a ProduceResponse,
 ) -> BTreeMap<(Str, i32), &'a PartitionProduceResponse> {
-    let names: BTreeMap<Uuid, &Str> = request.topic_data.iter().map(|t| (t.topic_id, &t.name)).collect();
+    let names: BTreeMap<Uuid, &Str> = request.topic_data.iter().map(|t| (t.topic_id, &t.name)).collect_map();
     let mut found = BTreeMap::new();
     for topic in &response.responses {
         let name =

@@ -17,7 +17,7 @@ use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
-use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str, bounds, config};
+use protocol::{CLEANUP_POLICY, CollectMap, ErrorCode, InternalTopic, Str, bounds, config};
 
 use super::{Context, Decision, Refusal, catalog, code_and_message, validation_configs};
 
@@ -246,13 +246,14 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
             kind: ResourceType(requested.resource_type),
             name: requested.resource_name.clone(),
         };
-        let named: Changes = requested.configs.iter().map(|c| (c.name.clone(), c.value.clone())).collect();
+        let named: Changes =
+            requested.configs.iter().map(|c| (c.name.clone(), c.value.clone())).collect_map();
         let names = requested.configs.iter().map(|c| (&c.name, c.value.is_none()));
         let checked = check_resource(&twice, requested.resource_type, &requested.resource_name, names);
         let result = checked.and_then(|()| {
             let present = context.image.configs.values(&resource);
             let mut changes: Changes =
-                present.into_iter().flat_map(|v| v.keys()).map(|name| (name.clone(), None)).collect();
+                present.into_iter().flat_map(|v| v.keys()).map(|name| (name.clone(), None)).collect_map();
             // In Kafka these are in the properties file, so this request keeps them.
             changes.retain(|name, _| !RUN_TIME_SETTINGS.contains(&name.as_str()));
             // Without its stored mode, an upgraded cluster would start to move replicas.
@@ -395,8 +396,10 @@ pub(super) fn alter(
     check_exists(context, resource)?;
     // Write broker configs even if unchanged, so that the broker reloads files such as keystores (KAFKA-14136).
     let is_broker = resource.kind == ResourceType::BROKER;
-    let changes: Changes =
-        changes.into_iter().filter(|(name, new)| is_broker || present.get(name) != new.as_ref()).collect();
+    let changes: Changes = changes
+        .into_iter()
+        .filter(|(name, new)| is_broker || present.get(name) != new.as_ref())
+        .collect_map();
     super::pair::check_configs(context.image, resource, &changes)?;
     let mut records: Vec<Record> =
         changes.iter().map(|(name, value)| record(resource, name, value.clone())).collect();

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use metadata::features::WEIR_VERSION;
 use metadata::{Image, Partition, Record};
+use protocol::CollectMap;
 use protocol::bounds;
 use protocol::ids::PartitionId;
 use protocol::messages::broker_heartbeat_request::ReplicaLog;
@@ -145,7 +146,7 @@ fn current_logs<'a>(
         let is_current = image.cluster.broker(*id)?.epoch == *broker_epoch;
         (is_current && change.is_acceptable(*id)).then_some((*id, log))
     };
-    partition.replicas.iter().filter_map(current).collect()
+    partition.replicas.iter().filter_map(current).collect_map()
 }
 
 fn most_complete<'a>(

@@ -10,7 +10,7 @@ use metadata::{FeatureRange, MetadataVersion, Record};
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{ClearElrRecord, FeatureLevelRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
-use protocol::{ErrorCode, Message, Str};
+use protocol::{CollectMap, ErrorCode, Message, Str};
 
 use super::{Context, Decision, Refusal, bootstrap, configs};
 
@@ -39,7 +39,7 @@ pub fn update_features(
 ) -> Result<Decision<UpdateFeaturesResponse>, Refusal> {
     assert!(UpdateFeaturesRequest::VERSIONS.contains(&version), "the handler serves no other version");
     let mut levels: BTreeMap<Str, i16> =
-        context.image.features.iter().map(|(name, level)| (name.clone(), level)).collect();
+        context.image.features.iter().map(|(name, level)| (name.clone(), level)).collect_map();
     for update in &request.feature_updates {
         levels.insert(update.feature.clone(), update.max_version_level);
     }

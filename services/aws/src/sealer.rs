@@ -9,8 +9,8 @@ use admin::streams::{FIRST_PLAN_FIELD, Shard};
 use futures_util::future::join_all;
 use metadata::Image;
 use metadata::documents::DocumentKind;
-use protocol::Str;
 use protocol::ids::PartitionId;
+use protocol::{CollectMap, Str};
 use wire::BoxFuture;
 use wire::client::TimeoutGrowth;
 
@@ -67,7 +67,7 @@ impl Store {
             }
         }
         let expected = measurements.len();
-        let ends: BTreeMap<i32, i64> = join_all(measurements).await.into_iter().flatten().collect();
+        let ends: BTreeMap<i32, i64> = join_all(measurements).await.into_iter().flatten().collect_map();
         if ends.is_empty() {
             return if expected == 0 {
                 Ok(())

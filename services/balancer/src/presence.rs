@@ -10,6 +10,7 @@ use std::time::Duration;
 use host::Instant;
 use metadata::balancer::{self, MaintenanceNote};
 use metadata::{Broker, Image};
+use protocol::CollectMap;
 
 /// A broker flaps if it has left this often within the observation time.
 pub(crate) const FLAPS: usize = 3;
@@ -76,7 +77,7 @@ impl Presence {
                 _ => Duration::ZERO,
             }
         };
-        self.maintenance.iter().map(|(id, (note, since))| (*id, left(*id, note, *since))).collect()
+        self.maintenance.iter().map(|(id, (note, since))| (*id, left(*id, note, *since))).collect_map()
     }
 }
 

@@ -8,6 +8,7 @@ use admin::service::{self, Refusal};
 use admin::{Call, Client};
 use futures_util::future::join_all;
 use host::{Fs, OpenMode};
+use protocol::CollectMap;
 
 use crate::Balancer;
 
@@ -41,7 +42,7 @@ impl Balancer {
         let client = self.connect().await;
         let probes: Vec<_> = ids.iter().map(|id| probe(client, *id)).collect();
         let times = join_all(probes).await;
-        ids.into_iter().zip(times).filter_map(|(id, time)| Some((id, time?))).collect()
+        ids.into_iter().zip(times).filter_map(|(id, time)| Some((id, time?))).collect_map()
     }
 
     pub(crate) async fn probe_disks(&self) {

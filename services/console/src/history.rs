@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use admin::Client;
 use futures_util::future::join;
-use protocol::Str;
 use protocol::history::{Measure, ProblemKind};
 use protocol::messages::describe_cluster_request::SeriesQuery;
 use protocol::messages::describe_cluster_response::Problem;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use protocol::{CollectMap, Str};
 
 use crate::chart::Line;
 use crate::format;
@@ -106,7 +106,7 @@ impl History {
                 (response.sample_interval_ms.into(), series.newest_first.clone());
             Some((*id, Line { label: format!("Broker {id}"), interval_ms, newest_first, ..Line::default() }))
         };
-        self.by_broker.iter().filter_map(line).collect()
+        self.by_broker.iter().filter_map(line).collect_map()
     }
 
     /// The sum over all brokers or, for latencies, the slowest broker.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use protocol::CollectMap;
 use schemas::Guid;
 use schemas::compatibility::Level;
 
@@ -166,7 +167,7 @@ impl Catalog {
     /// By the names of the contexts.
     pub(crate) fn max_ids(&self) -> BTreeMap<String, i32> {
         let used = self.contexts.iter().filter(|(_, context)| context.max_id > 0);
-        used.map(|(name, context)| (subject::context_name(name).to_owned(), context.max_id)).collect()
+        used.map(|(name, context)| (subject::context_name(name).to_owned(), context.max_id)).collect_map()
     }
 
     /// The versions that have this schema, sorted by subject.

@@ -9,10 +9,10 @@ use admin::quorum::{describe_quorum, leader, metadata_log};
 use admin::wait_limit::WaitLimit;
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
-use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::messages::describe_quorum_response::ReplicaState;
 use protocol::messages::{ApiVersionsResponse, DescribeClusterRequest};
+use protocol::{CollectMap, ErrorCode};
 use serde_json::Value;
 
 use crate::cli::{ClusterArgs, ClusterCommand};
@@ -128,7 +128,7 @@ async fn quorum(client: &Client) -> Result<Output, String> {
         .nodes
         .iter()
         .map(|n| (n.node_id, n.listeners.iter().map(|l| format!("{}:{}", l.host, l.port)).collect()))
-        .collect();
+        .collect_map();
     let end = partition.current_voters.iter().map(|v| v.log_end_offset).max().unwrap_or(-1);
     let facts = vec![
         ("leader", partition.leader_id.into()),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use protocol::CollectMap;
 use protocol::properties;
 
 use crate::cli::{ProfileCommand, RegistryOption, Target};
@@ -74,7 +75,7 @@ pub(crate) fn run(target: &Target, command: ProfileCommand) -> Result<Output, St
 /// References to secrets, such as `${env:NAME}`, stay references.
 fn unresolved(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let read = node::settings::read_file(path).map_err(|error| error.to_string())?;
-    Ok(read.into_iter().map(|property| (property.name, property.value)).collect())
+    Ok(read.into_iter().map(|property| (property.name, property.value)).collect_map())
 }
 
 /// librdkafka has another name for the setting.

@@ -19,7 +19,7 @@ use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::plan::Flow;
 use super::topics::remote;
@@ -100,7 +100,7 @@ pub(super) async fn wanted(
     names: &[Str],
 ) -> Result<BTreeMap<Str, Wanted>, String> {
     let topics = describe(source, names).await?.into_iter();
-    Ok(topics.map(|topic| (topic.resource_name.detached(), Wanted::of(flow, topic))).collect())
+    Ok(topics.map(|topic| (topic.resource_name.detached(), Wanted::of(flow, topic))).collect_map())
 }
 
 /// The config names that the target supports, read from one of its topics. `None` if the request fails.
@@ -142,7 +142,7 @@ pub(super) async fn compare(
     for names in names.chunks(AT_ONCE) {
         let wanted = wanted(flow, source, names).await?;
         let wanted: BTreeMap<Str, Wanted> =
-            wanted.into_iter().map(|(name, wanted)| (remote(flow, &name), wanted)).collect();
+            wanted.into_iter().map(|(name, wanted)| (remote(flow, &name), wanted)).collect_map();
         let remotes: Vec<Str> = wanted.keys().cloned().collect();
         let mut changes = Vec::new();
         for topic in describe(target, &remotes).await? {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, to_message};
 use admin::groups;
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
 use super::copied::CopiedPartition;
@@ -91,8 +91,7 @@ impl Groups {
             self.checkpoint(flow, target, metrics, group, &translated).await?;
         }
         let Some(topic_names) = commits else { return Ok(()) };
-        let mut ahead: BTreeMap<_, _> =
-            translated.iter().map(|(key, (_, at))| (key.clone(), at.clone())).collect();
+        let mut ahead = translated.iter().map(|(key, (_, at))| (key.clone(), at.clone())).collect_map();
         // Never rewind a group that is further ahead at the target.
         let own = target.cluster.confirmed_offsets(group).await.map_err(to_message)?;
         ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
@@ -136,7 +135,7 @@ fn translate(
         let there = CommittedOffset { offset, leader_epoch: -1, metadata: committed.metadata };
         Some(((partition.output.place().0.clone(), key.1), (committed.offset, there)))
     };
-    committed.into_iter().filter_map(translate).collect()
+    committed.into_iter().filter_map(translate).collect_map()
 }
 
 /// `Checkpoint`, version 0.

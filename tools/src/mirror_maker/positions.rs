@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::Client;
 use client::consumer::{Epochs, is_other_topic};
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
 
@@ -58,7 +58,7 @@ impl Found {
     fn add(&mut self, entries: Vec<Entry>, source: &str) {
         // The last entry of a key wins, regardless of its timestamp.
         let by_key: BTreeMap<_, Entry> =
-            entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
+            entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect_map();
         for Entry { key, value, timestamp } in by_key.into_values() {
             let Some((name, of)) = name_and_partition(&key, source) else { continue };
             let value = value.and_then(|value| serde_json::from_slice::<Value>(&value).ok());

@@ -10,7 +10,7 @@ use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{CollectMap, ErrorCode, Str, Uuid};
 use wire::client::NamedPartition;
 
 use super::configs::{self, Refused};
@@ -46,7 +46,7 @@ impl Topics {
         }
         let there = target.metadata(None).await?.topics.into_iter();
         let mut there: BTreeMap<Str, usize> =
-            there.filter_map(|t| Some((t.name?.detached(), t.partitions.len()))).collect();
+            there.filter_map(|t| Some((t.name?.detached(), t.partitions.len()))).collect_map();
         let (mut missing, mut grown, mut copied) = (Vec::new(), Vec::new(), Vec::new());
         for topic in &wanted {
             let (name, count) = (name_of(topic), topic.partitions.len());
@@ -76,7 +76,7 @@ impl Topics {
                 move |index: &i32| usize::try_from(*index).is_ok_and(|index| index < count.unwrap_or(0));
             indexes.filter(is_at_target).map(move |index| ((name.clone(), index), topic.topic_id))
         });
-        Ok(partitions.collect())
+        Ok(partitions.collect_map())
     }
 
     /// Creates the missing topics. Returns the target name and partition count of those that now exist.

@@ -15,7 +15,7 @@ use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use super::repeated_groups::RepeatedGroups;
@@ -71,7 +71,7 @@ async fn describe(
     });
     let started = started.collect();
     let lags = broker.group_lag.of_share_group(group, started).await;
-    let states: BTreeMap<PartitionId, StateResult> = ids.into_iter().zip(states).collect();
+    let states: BTreeMap<PartitionId, StateResult> = ids.into_iter().zip(states).collect_map();
     for topic in &mut topics {
         for response in &mut topic.partitions {
             let partition = response.partition_index;

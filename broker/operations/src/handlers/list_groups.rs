@@ -1,6 +1,5 @@
 //! ListGroups (key 16): lists the groups that this broker coordinates, with their lag if `weir group lag` requests it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::Broker;
@@ -8,7 +7,7 @@ use broker::group_lag::{self, Verdict};
 use coordinator::GroupOperation;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 pub async fn handle(
@@ -51,7 +50,7 @@ pub async fn handle(
 
 async fn add_lag(broker: &Broker, cx: &Context, groups: &mut [ListedGroup], names: &[Str]) {
     let lags = broker.group_lag.measure(names).await;
-    let by_id: BTreeMap<_, _> = lags.groups.iter().map(|lag| (&lag.id, lag)).collect();
+    let by_id = lags.groups.iter().map(|lag| (&lag.id, lag)).collect_map();
     for group in groups {
         let Some(lag) = by_id.get(&group.group_id) else { continue };
         group.members = i32::try_from(lag.members).unwrap_or(i32::MAX);

@@ -13,7 +13,7 @@ use metadata::pair::objects::{self, Key};
 use metadata::pair::{Pair, Phase, saved_topic};
 use metadata::{Image, Mirror};
 use protocol::messages::DescribeClusterResponse;
-use protocol::{InternalTopic, Str};
+use protocol::{CollectMap, InternalTopic, Str};
 use wire::{Context, Operation, Resource, ResourceType};
 
 use super::export::{secrets_obstacle, services};
@@ -132,7 +132,7 @@ fn missing_objects(context: &MirrorContext, mirror: &Mirror, primary: &Content) 
         .changes()
         .into_iter()
         .map(|change| (change.key, "the standby differs from the primary".to_owned()));
-    changed.chain(notes::missing(&image)).chain(comparison.withheld()).collect()
+    changed.chain(notes::missing(&image)).chain(comparison.withheld()).collect_map()
 }
 
 fn summary(image: &Image, mirror: &Mirror, primary: &Content) -> String {
@@ -188,7 +188,12 @@ fn settings(context: &MirrorContext, image: &Image) -> BTreeMap<String, String> 
         ("weir.aws.address", !server.string("weir.aws.address").is_empty()),
     ];
     let ports = ports.map(|(name, is_set)| (name, if is_set { "set" } else { "not set" }.to_owned()));
-    values.into_iter().chain(features).chain(ports).map(|(name, value)| (name.to_owned(), value)).collect()
+    values
+        .into_iter()
+        .chain(features)
+        .chain(ports)
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect_map()
 }
 
 fn differences(own: &BTreeMap<String, String>, primary: &BTreeMap<String, String>) -> Vec<String> {

@@ -13,6 +13,7 @@ use metadata::pair::objects::calls::{
 use metadata::pair::objects::{self, Key, Kind};
 use metadata::pair::{Pair, Phase};
 use metadata::{ConfigResource, Image, authorize, schema_validation};
+use protocol::CollectMap;
 use protocol::config::SecurityProtocol;
 use wire::{Context, Operation, Resource};
 
@@ -55,7 +56,7 @@ impl Mirrors {
             ))),
             ObjectCall::Streams => {
                 let streams = objects::of(&image).into_iter().filter(|(key, _)| key.kind == Kind::Stream);
-                let streams: BTreeMap<_, _> = streams.map(|(key, fields)| (key.name, fields)).collect();
+                let streams = streams.map(|(key, fields)| (key.name, fields)).collect_map();
                 encode_reply(Ok((state, streams)))
             }
             ObjectCall::ContinueStreams(streams) => {

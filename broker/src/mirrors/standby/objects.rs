@@ -11,6 +11,7 @@ use metadata::pair::objects::calls::{
 use metadata::pair::objects::comparison::Comparison;
 use metadata::pair::objects::notes::{self, Note};
 use metadata::pair::objects::{self, Key, Kind};
+use protocol::CollectMap;
 use protocol::access::{Operation, Permission, ResourceType};
 use protocol::bounds;
 use protocol::messages::EnvelopeRequest;
@@ -58,7 +59,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
     let mut refused = BTreeMap::new();
     create_offsets_topic(copying, &image, &mut refused).await?;
     let mut missing: BTreeMap<Key, String> =
-        refused.into_iter().map(|(name, why)| (Key::new(Kind::Topic, &name), why)).collect();
+        refused.into_iter().map(|(name, why)| (Key::new(Kind::Topic, &name), why)).collect_map();
     let is_due = |key: &Key| !copying.mirror.is_paused || COPIED_IN_A_PAUSE.contains(&key.kind);
     missing.extend(notes::missing(&image).filter(|(key, _)| !is_due(key)));
     for _ in 0..ROUNDS_MAX {

@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all};
 use metadata::pair::objects::calls::{GroupPositions, ObjectCall, Positions, Shards, reply_in};
 use metadata::{Image, Mirror, deliveries};
 use protocol::coordinator_keys::partition_of;
-use protocol::{ErrorCode, InternalTopic, Str};
+use protocol::{CollectMap, ErrorCode, InternalTopic, Str};
 use wire::client::{ClusterError, CommittedOffset};
 
 use super::Standby;
@@ -141,7 +141,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
     let here = here?;
     let image = context.metadata.applied();
     let mut wanted: Groups =
-        here.iter().map(|(name, (kind, _))| (name.clone(), (*kind, Offsets::new()))).collect();
+        here.iter().map(|(name, (kind, _))| (name.clone(), (*kind, Offsets::new()))).collect_map();
     wanted
         .extend(groups.into_iter().map(|(name, it)| (Str::from(name), decode(&image, &copying.mirror, it))));
     wanted.retain(|name, group| {

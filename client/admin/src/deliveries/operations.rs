@@ -10,7 +10,7 @@ use metadata::deliveries::{
     DEFAULTS, DISMISS, OLD_DEFAULTS, OWNER, PAUSED, PENDING, RESEND, RESET, RESTORED, SECRET_PREFIX, SKIP,
     STATE, TASKS_MAX, TO, TOPIC, TOPIC_PATTERN, check_name, group_of,
 };
-use protocol::ErrorCode;
+use protocol::{CollectMap, ErrorCode};
 
 use super::{Changes, Description, State, TaskDescription, Trial, store, try_out};
 use crate::position::{Position, STORED_FORMS};
@@ -94,7 +94,8 @@ impl Description {
     /// The settings that say what it does, without secrets. `Change::Apply` keeps the others.
     pub fn definition(&self) -> BTreeMap<&str, &str> {
         let all = self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        all.filter(|(name, _)| ![PAUSED, DEFAULTS, SKIP].contains(name) && !STATE.contains(name)).collect()
+        all.filter(|(name, _)| ![PAUSED, DEFAULTS, SKIP].contains(name) && !STATE.contains(name))
+            .collect_map()
     }
 
     /// Whether it delivers nothing until a person acts.

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::Str;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use protocol::{CollectMap, Str};
 use serde::{Deserialize, Serialize};
 use wire::client::{Cluster, ClusterError, CommittedOffset, Coordinator, NamedPartition, Node};
 
@@ -88,7 +88,7 @@ pub async fn read(cluster: &Cluster, group: &str, is_share: bool) -> Result<Entr
     };
     let parse =
         |(partition, text): (NamedPartition, Str)| Some((partition, serde_json::from_str(&text).ok()?));
-    Ok(texts.into_iter().filter_map(parse).collect())
+    Ok(texts.into_iter().filter_map(parse).collect_map())
 }
 
 async fn read_without_offsets(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest};
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{CollectMap, ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::AdminError;
@@ -49,7 +49,7 @@ pub async fn delete(client: &Client, name: &str, topic: &str, partitions: &[i32]
 /// Offsets without leader epochs and metadata.
 pub fn plain(offsets: Offsets) -> BTreeMap<NamedPartition, CommittedOffset> {
     let committed = |offset| CommittedOffset { offset, leader_epoch: -1, metadata: Str::default() };
-    offsets.into_iter().map(|(partition, offset)| (partition, committed(offset))).collect()
+    offsets.into_iter().map(|(partition, offset)| (partition, committed(offset))).collect_map()
 }
 
 /// A member of the group must add its id and epoch.
@@ -58,7 +58,7 @@ pub fn request(
     offsets: &BTreeMap<NamedPartition, CommittedOffset>,
     topic_names: &BTreeMap<Uuid, Str>,
 ) -> OffsetCommitRequest {
-    let ids: BTreeMap<&Str, Uuid> = topic_names.iter().map(|(id, name)| (name, *id)).collect();
+    let ids: BTreeMap<&Str, Uuid> = topic_names.iter().map(|(id, name)| (name, *id)).collect_map();
     let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for ((topic, partition_index), committed) in offsets {
         let partition = OffsetCommitRequestPartition {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::{GroupType, Listed};
 use crate::client::Client;
@@ -29,7 +29,7 @@ pub async fn missing_here(client: &Client, source: &Client, groups: &[Listed]) -
         Err(why) => return vec![unreadable("groups", why.full_message())],
     };
     let here = client.call(&request).await.map(|response| response.results).unwrap_or_default();
-    let here: BTreeMap<&Str, _> = here.iter().map(|result| (&result.resource_name, result)).collect();
+    let here: BTreeMap<&Str, _> = here.iter().map(|result| (&result.resource_name, result)).collect_map();
     there.iter().filter_map(|result| note(result, here.get(&result.resource_name).copied())).collect()
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::messages::streams_group_describe_response::{
     self as response, DescribedGroup, TopologyDescriptionNode,
 };
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use crate::AdminError;
 use crate::client::Client;
@@ -74,7 +74,7 @@ impl Topology {
         let topology = group.topology.as_ref()?;
         let description = group.topology_description.as_ref();
         let described = description.iter().flat_map(|d| &d.subtopologies);
-        let described: BTreeMap<_, _> = described.map(|part| (&part.subtopology_id, &part.nodes)).collect();
+        let described = described.map(|part| (&part.subtopology_id, &part.nodes)).collect_map();
         let mut subtopologies: Vec<Subtopology> =
             topology.subtopologies.as_ref()?.iter().map(outline).collect();
         // The ids of Kafka Streams are numbers.
@@ -136,7 +136,7 @@ impl Topology {
 impl Subtopology {
     fn mismatch(&self, counts: &BTreeMap<Str, usize>) -> Option<String> {
         let inputs: BTreeMap<usize, &Str> =
-            self.input_topics.iter().filter_map(|name| Some((*counts.get(name)?, name))).collect();
+            self.input_topics.iter().filter_map(|name| Some((*counts.get(name)?, name))).collect_map();
         let (tasks, largest) = inputs.last_key_value()?;
         let mut changelogs = self.changelog_topics.iter().filter_map(|name| Some((name, counts.get(name)?)));
         if let Some((name, count)) = changelogs.find(|(_, count)| *count != tasks) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::{Known, all_known};
 use crate::AdminError;
@@ -117,7 +117,7 @@ async fn not_copied(
     let reasons: BTreeMap<&str, &str> = statuses
         .flat_map(|status| &status.refused)
         .map(|refused| (refused.topic.as_str(), refused.reason.as_str()))
-        .collect();
+        .collect_map();
     let mut here: Option<BTreeSet<Str>> = None;
     let mut found = NotCopied::default();
     let there = source.metadata(None).await?.topics;

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Str;
+use protocol::{CollectMap, Str};
 
 use super::Assignment;
 use super::log_dirs::{Placed, by_broker};
@@ -44,7 +44,7 @@ impl Throttle {
     /// Covers both new and running moves, because a topic has one list for all its partitions. The balancer has its own
     /// throttle.
     pub fn new(state: &ClusterState, begins: &Assignment) -> Throttle {
-        let targets: BTreeMap<_, _> = begins.iter().map(|(key, target)| (key, target)).collect();
+        let targets = begins.iter().map(|(key, target)| (key, target)).collect_map();
         let mut topics: BTreeMap<Str, Moves> = BTreeMap::new();
         for p in &state.partitions {
             let target = targets.get(&p.key()).copied();

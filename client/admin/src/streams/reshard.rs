@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::documents::Gate;
+use protocol::CollectMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Shard, ShardMap, even_hashes, ranges};
@@ -47,7 +48,7 @@ impl ShardMap {
         let mut wanted: BTreeSet<_> = ranges(&Vec::from_iter(first_hashes.iter().copied())).collect();
         let closing = self.current().filter(|shard| !wanted.remove(&(shard.first_hash, shard.last_hash)));
         let mut freed: BTreeMap<u128, i32> =
-            closing.map(|shard| (shard.first_hash, shard.partition)).collect();
+            closing.map(|shard| (shard.first_hash, shard.partition)).collect_map();
         let idle: Vec<i32> =
             (0..self.partitions()).filter(|it| self.gates[*it as usize] == Gate::Idle).collect();
         freed.values().for_each(|partition| self.gates[*partition as usize] = Gate::Idle);
@@ -164,7 +165,7 @@ impl ShardMap {
     fn ends_of_partitions(&self) -> BTreeMap<i32, i64> {
         let all: BTreeSet<_> =
             self.shards.values().filter_map(|it| Some((it.partition, it.end_offset?))).collect();
-        all.into_iter().collect()
+        all.into_iter().collect_map()
     }
 
     fn shard_mut(&mut self, number: i32) -> &mut Shard {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use protocol::CollectMap;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::ProducerState;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -29,7 +30,7 @@ pub async fn read(
     let (all, errors) = producers(client, &partitions).await;
     failures.extend(errors);
     let open = all.into_iter().filter(|(_, producer)| producer.current_txn_start_offset >= 0);
-    open.map(|(partition, producer)| ((partition, producer.current_txn_start_offset), producer)).collect()
+    open.map(|(partition, producer)| ((partition, producer.current_txn_start_offset), producer)).collect_map()
 }
 
 /// The transactional producers of the partitions. Waits for leader elections, and returns an error for each

@@ -15,7 +15,7 @@ use protocol::messages::{
     JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use protocol::record_frame::{decode_versioned, encode_versioned};
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 use wire::client::{CallError, ClusterError, Coordinator, Node};
 
 use super::{Assignment, JOIN_EPOCH, Shared, UNASSIGNED_INTERVAL, is_fenced};
@@ -41,7 +41,7 @@ fn assign(
     subscriptions: &BTreeMap<Str, Vec<Str>>,
     counts: &PartitionCounts,
 ) -> BTreeMap<Str, Vec<TopicPartition>> {
-    let mut assigned: BTreeMap<_, _> = subscriptions.keys().map(|id| (id.clone(), Vec::new())).collect();
+    let mut assigned = subscriptions.keys().map(|id| (id.clone(), Vec::new())).collect_map();
     for (topic, count) in counts {
         let members: Vec<_> =
             assigned.iter_mut().filter(|(id, _)| subscriptions[*id].contains(topic)).collect();
@@ -155,7 +155,7 @@ impl Shared {
             return Ok(PartitionCounts::new());
         }
         let response = self.connections.cluster.refresh(Some(&Vec::from_iter(topics))).await?;
-        Ok(response.topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect())
+        Ok(response.topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect_map())
     }
 
     /// Adds the ids of the topics. A member without partitions may get no bytes at all.

@@ -7,6 +7,7 @@ use admin::topics;
 use metadata::Image;
 use metadata::documents::{DocumentKind, has_shard_map};
 use metadata::ownership::{OF_STREAMS, STREAM_CREATED};
+use protocol::CollectMap;
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
@@ -31,7 +32,7 @@ pub(crate) async fn create_topic(
     record_kib: i64,
 ) -> Result<Stream> {
     let mut values: BTreeMap<&str, String> =
-        OF_STREAMS.iter().map(|(name, it)| (*name, it.value())).collect();
+        OF_STREAMS.iter().map(|(name, it)| (*name, it.value())).collect_map();
     values.insert("segment.ms", HOUR_MS.to_string());
     values.insert("max.message.bytes", properties::batch_bytes_for(record_kib));
     let configs: Vec<(&str, &str)> = values.iter().map(|(name, value)| (*name, value.as_str())).collect();

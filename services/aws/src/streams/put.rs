@@ -17,7 +17,7 @@ use protocol::ids::PartitionId;
 use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, CollectMap, ErrorCode};
 use wire::client::ClusterError;
 
 use super::leaders::leader_of;
@@ -129,7 +129,7 @@ impl Streams {
         let leaders: Vec<i32> = by_leader.keys().copied().collect();
         let calls = by_leader.into_iter().map(|(leader, data)| self.produce(user, stream, leader, data));
         let results = join_all(calls).await;
-        let results: BTreeMap<i32, _> = leaders.into_iter().zip(results).collect();
+        let results: BTreeMap<i32, _> = leaders.into_iter().zip(results).collect_map();
         for (partition, open) in std::mem::take(&mut put.batches) {
             let missing = || Kind::Unavailable.error("The leader's response lacks the shard");
             let response = match &results[&leader_of(stream, partition)] {

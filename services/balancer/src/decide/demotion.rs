@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use admin::balance::plan::Reason;
 use metadata::Partition;
 use metadata::balancer::{self, Action, Mode, SLOW_BROKER};
+use protocol::CollectMap;
 
 use super::Round;
 use crate::situation::{Situation, waiting};
@@ -35,7 +36,7 @@ impl Round<'_> {
         }
         let reason = format!("broker {slow} is much slower than the others");
         let mut gained: BTreeMap<i32, usize> =
-            image.cluster.brokers().filter(|it| it.is_active()).map(|it| (it.id, 0)).collect();
+            image.cluster.brokers().filter(|it| it.is_active()).map(|it| (it.id, 0)).collect_map();
         gained.retain(|id, _| *id != slow && !self.situation.maintenance.contains_key(id));
         slowness.slow_brokers().for_each(|id| _ = gained.remove(&id));
         self.elect(&reason, |partition| {

@@ -8,6 +8,7 @@ use admin::cluster_state::{BrokerState, ClusterState, PartitionState};
 use admin::words::name_some;
 use metadata::balancer::{self, Mode};
 use metadata::{Image, Partition};
+use protocol::CollectMap;
 use wire::client::NamedPartition;
 
 use super::Round;
@@ -21,7 +22,7 @@ pub(crate) fn brokers_of(image: &Image) -> BTreeMap<i32, BrokerState> {
         rack: broker.rack.as_ref().map(ToString::to_string),
         is_fenced: !broker.is_active(),
     };
-    image.cluster.brokers().map(|broker| (broker.id, state(broker))).collect()
+    image.cluster.brokers().map(|broker| (broker.id, state(broker))).collect_map()
 }
 
 fn state_of(image: &Image, (topic, index): NamedPartition, partition: &Partition) -> PartitionState {

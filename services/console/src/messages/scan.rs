@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::CollectMap;
 use protocol::batch::{Batch, Record};
 
 use super::decode::Decoder;
@@ -174,7 +175,7 @@ impl<T> Scan<T> {
             bytes_left -= window.bytes_max;
             bytes_left >= 0
         };
-        needed.into_iter().map(|(partition, lane)| (*partition, lane.window())).take_while(fits).collect()
+        needed.into_iter().map(|(partition, lane)| (*partition, lane.window())).take_while(fits).collect_map()
     }
 
     /// Takes the response to a window.

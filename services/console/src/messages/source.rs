@@ -6,6 +6,7 @@ use std::time::Duration;
 use ::client::consumer::{Fetch, Outcome, Outcomes, Wanted, data_batches};
 use admin::client::{check_code, to_message};
 use futures_util::future::join_all;
+use protocol::CollectMap;
 use protocol::batch::{Batch, BatchError, Record};
 use wire::client::{ClusterError, DOWNLOAD_POLL_INTERVAL, FetchOptions};
 
@@ -88,7 +89,7 @@ impl<'a> Source<'a> {
     /// The offsets at a time, or at `EARLIEST` or `LATEST`. An offset is -1 if all messages are older.
     pub(crate) async fn offsets(self, partitions: &[i32], timestamp: i64) -> ByPartition<i64> {
         let found = self.offsets_with_times(partitions, timestamp).await;
-        found.into_iter().map(|(partition, found)| (partition, found.map(|(offset, _)| offset))).collect()
+        found.into_iter().map(|(partition, found)| (partition, found.map(|(offset, _)| offset))).collect_map()
     }
 
     /// Like `offsets`, with the timestamp of the message at each offset.

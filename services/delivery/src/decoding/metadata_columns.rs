@@ -1,8 +1,7 @@
 //! The setting `metadata.columns`: the key, the headers and the position of a record as fields of its row.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use protocol::CollectMap;
 use rows::{Column, Row, RowError, Type, Value};
 
 use crate::batch::{Decoder, Record};
@@ -115,8 +114,7 @@ impl Source {
                 Value::Timestamp { micros: record.timestamp_ms.checked_mul(1000)?, has_zone: true }
             }
             Source::Headers => {
-                let last: BTreeMap<_, _> =
-                    record.headers.iter().map(|(name, data)| (name, data.as_ref())).collect();
+                let last = record.headers.iter().map(|(name, data)| (name, data.as_ref())).collect_map();
                 Value::Map(
                     last.into_iter().map(|(name, data)| (Value::String(name.into()), header(data))).collect(),
                 )

@@ -1,7 +1,6 @@
 //! The setting `null.structs`. It lets `flatten_keys` give the same fields for each record of a schema.
 
-use std::collections::BTreeMap;
-
+use protocol::CollectMap;
 use rows::{Column, Type, Value};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +16,7 @@ impl NullStructs {
     pub(super) fn apply(self, value: &mut Value<'_>, columns: &[Column]) {
         let (NullStructs::Fill | NullStructs::FillNested, Value::Struct(row)) = (self, value) else { return };
         let structs = columns.iter().filter(|it| matches!(it.kind, Type::Struct(_)));
-        let structs: BTreeMap<_, _> = structs.map(|it| (it.name.as_str(), it.kind.children())).collect();
+        let structs = structs.map(|it| (it.name.as_str(), it.kind.children())).collect_map();
         for (name, value) in row {
             let Some(fields) = structs.get(&**name) else { continue };
             if value.is_null() && self == NullStructs::Fill {

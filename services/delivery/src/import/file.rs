@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::CollectMap;
 use protocol::text_file::{self, is_blank};
 use serde_json::{Map, Value};
 
@@ -28,7 +29,7 @@ pub(super) fn connectors(bytes: &[u8]) -> Result<Vec<Config>, ImportError> {
 fn of_properties(bytes: &[u8]) -> Result<Config, ImportError> {
     let properties = protocol::properties::read(bytes)
         .map_err(|error| ImportError::Syntax { line: error.line, format: "properties" })?;
-    let config: Config = properties.into_iter().map(|it| (it.name, it.value)).collect();
+    let config: Config = properties.into_iter().map(|it| (it.name, it.value)).collect_map();
     // YAML is often valid as properties, but its values would keep their quotes.
     let is_yaml =
         config.contains_key("config") || config.values().any(|it| it.starts_with('"') && it.ends_with('"'));
@@ -129,7 +130,7 @@ fn texts(settings: &Map<String, Value>) -> Config {
     settings
         .iter()
         .filter_map(|(name, value)| Some((name.trim_matches(is_blank).to_owned(), text(value)?)))
-        .collect()
+        .collect_map()
 }
 
 fn text(value: &Value) -> Option<String> {

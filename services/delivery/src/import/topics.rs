@@ -2,8 +2,9 @@
 //!
 //! A name is a template of a delivery. For a list of topics, each name is computed, and one template must give them all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use protocol::CollectMap;
 use regex::{Regex, RegexBuilder};
 
 use super::ImportError;
@@ -198,7 +199,7 @@ impl Topics {
             work.unresolved(setting, TransformError::DiffersByTopic.to_string());
         }
         let pairs = entries.iter().filter_map(|it| it.split_once(separator));
-        let names: BTreeMap<_, _> = pairs.map(|(topic, name)| (topic.trim(), name.trim())).collect();
+        let names = pairs.map(|(topic, name)| (topic.trim(), name.trim())).collect_map();
         for route in &mut self.routes {
             if let Some(name) = names.get(route.name.as_str()) {
                 route.name = name.chars().take(NAME_BYTES_MAX + 1).collect();

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use host::Host;
+use protocol::CollectMap;
 use wire::Principal;
 use wire::client::{AwsCredentialSource, IamOptions};
 
@@ -107,7 +108,7 @@ impl Grant {
     fn parse(name: &str, bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, FileError> {
         // The parser's error could repeat a secret.
         let properties = protocol::properties::read(bytes).map_err(|_| FileError::Syntax)?;
-        let mut settings: BTreeMap<_, _> = properties.into_iter().map(|it| (it.name, it.value)).collect();
+        let mut settings = properties.into_iter().map(|it| (it.name, it.value)).collect_map();
         let mut take = |name: &'static str| settings.remove(name).ok_or(FileError::Missing(name));
         let users = take("users")?;
         let destinations = take("destinations")?;

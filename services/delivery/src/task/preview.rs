@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::deliveries::{ColumnForecast, Outcome, Preview, TRIAL_TIME_MAX, TableForecast, Trial};
-use protocol::Uuid;
+use protocol::{CollectMap, Uuid};
 use rows::Value;
 use wire::client::{EARLIEST, LATEST};
 
@@ -186,7 +186,7 @@ impl DryRun {
         let Sample { topic, starts, pending, .. } = sample;
         let place = |it: &Record| (it.partition, it.offset, it.part());
         let mut outcomes: Outcomes =
-            pending.records.iter().map(|it| (place(it), Outcome::Filtered)).collect();
+            pending.records.iter().map(|it| (place(it), Outcome::Filtered)).collect_map();
         transform(&task, pending).await?;
         let decoder = task.decoding(topic).decoder(&pending.records).await?;
         if let Some(changes) = &task.changes {

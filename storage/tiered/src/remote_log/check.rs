@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::Disk;
+use protocol::CollectMap;
 
 use super::RemoteLog;
 use crate::error::{RemoteError, repeated};
@@ -15,7 +16,7 @@ impl RemoteLog {
     /// The sizes of the partition's objects, by key.
     pub(crate) async fn list(&self) -> Result<BTreeMap<String, u64>, RemoteError> {
         let listed = self.store.bucket.list(&self.keys.dir).await?;
-        Ok(listed.into_iter().map(|object| (object.key, object.size_bytes)).collect())
+        Ok(listed.into_iter().map(|object| (object.key, object.size_bytes)).collect_map())
     }
 
     pub(crate) fn is_complete_in(&self, objects: &BTreeMap<String, u64>, segment: &RemoteSegment) -> bool {

@@ -10,6 +10,7 @@ use bucket::{Condition, Upload};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use host::Disk;
+use protocol::CollectMap;
 use protocol::batch::{Batch, NO_TIMESTAMP, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::ProducerState;
@@ -244,7 +245,8 @@ impl Writer<'_> {
             end_transaction_batch(is_commit, ProducerId(id), epoch, 0, NO_TIMESTAMP)
         };
         let inside = self.aborted.iter().filter(|(.., at)| (start..end).contains(at));
-        let mut markers: BTreeMap<i64, Batch> = inside.map(|(id, _, at)| (*at, marker(false, *id))).collect();
+        let mut markers: BTreeMap<i64, Batch> =
+            inside.map(|(id, _, at)| (*at, marker(false, *id))).collect_map();
         let is_aborted = |id: i64| {
             self.aborted.iter().any(|(own, first, at)| *own == id && *first < start && start <= *at)
         };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bucket::Bucket;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::ids::PartitionId;
-use protocol::{InternalTopic, Uuid};
+use protocol::{CollectMap, InternalTopic, Uuid};
 
 use super::cut::{CLOCK_ERROR_MS, Limit};
 use super::log_copies::{LogCopies, Request};
@@ -276,7 +276,7 @@ impl Search<'_> {
         mut topics: Vec<SavedTopic>,
     ) -> Result<Result<(), Earlier>, RemoteError> {
         let known: BTreeMap<String, i32> =
-            point.backup.state.topics.iter().map(|topic| (topic.id.clone(), topic.partitions)).collect();
+            point.backup.state.topics.iter().map(|topic| (topic.id.clone(), topic.partitions)).collect_map();
         let known_partitions = |topic: &SavedTopic| known.get(&topic.id).copied().unwrap_or(0);
         let purged: BTreeSet<&String> = self.purged.ids.iter().collect();
         point.purged_topics =
@@ -388,7 +388,7 @@ impl Search<'_> {
 /// Adds the topics and partitions of a later state, unless another topic has the name.
 fn with_later_topics(topics: &[SavedTopic], later: Vec<SavedTopic>) -> Vec<SavedTopic> {
     let mut by_name: BTreeMap<String, SavedTopic> =
-        topics.iter().map(|topic| (topic.name.clone(), topic.clone())).collect();
+        topics.iter().map(|topic| (topic.name.clone(), topic.clone())).collect_map();
     for topic in later {
         let id = topic.id.clone();
         let partitions = topic.partitions;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use protocol::Uuid;
+use protocol::{CollectMap, Uuid};
 
 use super::point::read_progress;
 use super::{CLOCK_ERROR_MS, Selection, TopicDir, log_copies, point_offsets, restored_source};
@@ -175,7 +175,7 @@ pub async fn copied_ends(
             *known = std::cmp::max_by_key(*known, coverage, |one| (one.complete_ms, one.end_offset));
         }
     }
-    Ok(newest.into_iter().map(|(log, coverage)| (log, coverage.end_offset)).collect())
+    Ok(newest.into_iter().map(|(log, coverage)| (log, coverage.end_offset)).collect_map())
 }
 
 /// The state of a cluster without its object `cluster`, and where that state is from.

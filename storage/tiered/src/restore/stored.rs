@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bucket::{Bucket, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::CollectMap;
 use protocol::batch::{Batch, batches};
 
 use super::bundled::{self, BundledSegments};
@@ -288,7 +289,7 @@ pub(super) async fn sizes(
     bucket: &Bucket,
     keys: &PartitionKeys,
 ) -> Result<BTreeMap<String, u64>, RemoteError> {
-    Ok(bucket.list(&keys.dir).await?.into_iter().map(|object| (object.key, object.size_bytes)).collect())
+    Ok(bucket.list(&keys.dir).await?.into_iter().map(|object| (object.key, object.size_bytes)).collect_map())
 }
 
 async fn is_intact(

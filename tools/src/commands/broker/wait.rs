@@ -12,6 +12,7 @@ use admin::wait_limit::Deadline;
 use admin::words::format_bytes;
 use admin::words::name_some;
 use host::Instant;
+use protocol::CollectMap;
 use wire::client::NamedPartition;
 
 use crate::progress::Progress;
@@ -95,7 +96,7 @@ impl Behind {
         if client.host.clock().now() >= self.next {
             let followers: BTreeSet<(i32, NamedPartition)> = out.iter().map(|p| (id, p.key())).collect();
             let leaders: BTreeMap<NamedPartition, i32> =
-                out.iter().filter_map(|p| Some((p.key(), p.leader?))).collect();
+                out.iter().filter_map(|p| Some((p.key(), p.leader?))).collect_map();
             let progress = admin::replica_sizes::copy_progress(client, &followers, &leaders).await;
             self.shown = match (progress.total_bytes.saturating_sub(progress.copied_bytes), progress.unknown)
             {

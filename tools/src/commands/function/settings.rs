@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::units::stored_duration;
 use delivery::options::SettingError;
+use protocol::CollectMap;
 
 use crate::cli::FunctionRunArgs;
 use crate::commands::delivery::settings::read_text;
@@ -41,7 +42,7 @@ pub(super) fn of(args: &FunctionRunArgs) -> Result<BTreeMap<String, String>, Str
         ("decode", args.decode.clone()),
         ("decode.format", args.decode_format.clone()),
     ];
-    Ok(settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
+    Ok(settings.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect_map())
 }
 
 /// The error about a setting starts with its name.

@@ -6,7 +6,7 @@ use admin::client::Client;
 use admin::mirrors::pair;
 use admin::mirrors::saved::{self, Counts, Origin, Reader, Replayed, SavedRecord, Status, TIMESTAMP_HEADER};
 use admin::{AdminError, ErrorKind};
-use protocol::Str;
+use protocol::{CollectMap, Str};
 use security::SCHEMAS_TOPIC;
 use serde_json::Value;
 
@@ -111,7 +111,7 @@ async fn missing_partitions(client: &Client, pending: &Counts) -> Result<Vec<Str
     client.metadata(None).await?;
     let view = client.cluster.view();
     let mut highest: BTreeMap<&Str, i32> =
-        pending.keys().map(|((topic, index), _)| (topic, *index)).collect();
+        pending.keys().map(|((topic, index), _)| (topic, *index)).collect_map();
     highest
         .retain(|topic, index| view.topics.get(*topic).is_none_or(|it| !it.partitions.contains_key(index)));
     let note = |(topic, index)| {

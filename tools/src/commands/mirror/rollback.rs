@@ -22,7 +22,7 @@ use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR, TOPIC_SOURCE_ID};
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 use wire::client::NamedPartition;
 
 use super::carry::Carrier;
@@ -85,8 +85,7 @@ async fn skip_missing(
     partitions: &mut Vec<NamedPartition>,
 ) -> Result<Vec<String>, String> {
     let there = source.metadata(None).await?.topics;
-    let there: BTreeMap<_, _> =
-        there.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect();
+    let there = there.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect_map();
     let former_ids = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
     let mut notes = BTreeMap::new();
     for (name, index) in partitions.iter() {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::client::Client;
 use admin::{Remarks, acls, quotas};
 use metadata::acls::Acl;
-use protocol::Str;
 use protocol::messages::alter_client_quotas_request::EntityData;
+use protocol::{CollectMap, Str};
 use tiered::backup::{Access, SavedAcl};
 
 /// The controller limits the records of one request.
@@ -40,7 +40,7 @@ async fn add_quotas(client: &Client, access: &Access, remarks: &mut Remarks) -> 
         let parts = entry.entity.iter();
         let entity: BTreeMap<String, Option<String>> = parts
             .map(|one| (one.entity_type.to_string(), one.entity_name.as_deref().map(str::to_owned)))
-            .collect();
+            .collect_map();
         present.extend(entry.values.iter().map(|value| (entity.clone(), value.key.to_string())));
     }
     for quota in &access.quotas {

@@ -8,7 +8,7 @@ use admin::groups::{offsets, share_offsets};
 use admin::wait_limit::Deadline;
 use admin::{AdminError, Remarks};
 use futures_util::{StreamExt, stream};
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{CollectMap, ErrorCode, Str, Uuid};
 use tiered::backup::SavedGroup;
 use tiered::restore::Receipt;
 use wire::client::{CommittedOffset, NamedPartition};
@@ -79,8 +79,9 @@ pub(super) fn note_removed_records(
 ) {
     let restored =
         wanted.iter().zip(results).filter_map(|(topic, result)| Some((topic, result.as_ref().ok()?)));
-    let receipts: BTreeMap<String, &[Receipt]> =
-        restored.map(|(topic, restored)| (topic.source.dir.id.to_string(), &restored.receipts[..])).collect();
+    let receipts: BTreeMap<String, &[Receipt]> = restored
+        .map(|(topic, restored)| (topic.source.dir.id.to_string(), &restored.receipts[..]))
+        .collect_map();
     let is_behind = |(topic_id, offsets): (&String, &BTreeMap<i32, (i64, String)>)| {
         let start = |partition: i32| {
             Some(receipts.get(topic_id)?.get(usize::try_from(partition).ok()?)?.start_offset)

@@ -10,6 +10,7 @@ use std::time::Duration;
 use admin::client::ClientConfig;
 use admin::registry::{Credentials, HttpOptions, RegistryClient, RegistryError, RegistryUrl, codes};
 use host::Host;
+use protocol::CollectMap;
 use wire::client::ClientSecurity;
 
 use super::discovery::{self, DEFAULT_URL, Found};
@@ -148,8 +149,7 @@ impl Settings {
     /// The registry's own TLS settings, or else those of Kafka.
     fn tls(&self) -> Result<Option<ClientSecurity>, String> {
         let own = self.values.iter().filter(|(name, _)| name.starts_with("schema.registry.ssl."));
-        let mut own: BTreeMap<_, _> =
-            own.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value.clone())).collect();
+        let mut own = own.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value.clone())).collect_map();
         if own.is_empty() {
             return Ok(self.kafka.clone());
         }

@@ -7,6 +7,7 @@ use admin::cluster_state::log_dirs_with;
 use admin::offsets::{EARLIEST, LATEST, Offsets};
 use admin::replica_sizes::{ReplicaSize, replicas_in};
 use futures_util::future::join;
+use protocol::CollectMap;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use serde_json::Value;
@@ -39,7 +40,7 @@ impl Storage {
         };
         let leaders = partitions().filter(|(_, p)| p.leader_id >= 0).map(|(key, p)| (p.leader_id, key));
         let reports = read_reports(client, leaders.collect()).await;
-        let mut led: BTreeMap<_, _> = reports.into_iter().map(|(_, key, report)| (key, report)).collect();
+        let mut led = reports.into_iter().map(|(_, key, report)| (key, report)).collect_map();
         // A follower that cannot reach the store keeps all its segments, so its error matters too.
         let mut followers = Vec::new();
         for (key, p) in partitions().filter(|(key, _)| led.get(key).is_some_and(|led| led.remote_bytes != -1))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::{ClassicGroup, PendingRequest, State};
 use crate::groups::request::detached;
@@ -74,7 +74,7 @@ impl ClassicGroup {
     /// Applies the leader's assignment. If it is too large to store, the rebalance starts again, as in Kafka.
     fn assign(&mut self, turn: &mut Turn<'_>, request: &SyncGroupRequest) {
         let given: BTreeMap<&str, &Bytes> =
-            request.assignments.iter().map(|a| (a.member_id.as_str(), &a.assignment)).collect();
+            request.assignments.iter().map(|a| (a.member_id.as_str(), &a.assignment)).collect_map();
         for (name, member) in &mut self.members {
             member.assignment = given.get(name.as_str()).map(|bytes| detached(bytes)).unwrap_or_default();
         }

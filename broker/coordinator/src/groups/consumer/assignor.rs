@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 
 use super::member::Partitions;
 use crate::groups::config::Assignor;
@@ -93,7 +93,7 @@ fn uniform(subscribers: &BTreeMap<Str, Subscriber>, count: &dyn Fn(Uuid) -> i32)
         board.give(board.least(&readers[&topic]), topic, partition);
     }
     board.balance(&readers);
-    subscribers.keys().cloned().zip(board.own).collect()
+    subscribers.keys().cloned().zip(board.own).collect_map()
 }
 
 /// An assignment in progress. Members are identified by index.

@@ -11,7 +11,7 @@ use protocol::messages::consumer_group_member_metadata_value::{
 use protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupMemberMetadataKey, GroupKey, GroupValue,
 };
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 
 use crate::groups::request::detached;
 
@@ -237,5 +237,5 @@ pub(super) fn current_key(group: &Str, member: &Str) -> GroupKey {
 
 /// The same partitions without their epochs.
 pub(super) fn partitions_of(held: &PartitionEpochs) -> Partitions {
-    held.iter().map(|(topic, partitions)| (*topic, partitions.keys().copied().collect())).collect()
+    held.iter().map(|(topic, partitions)| (*topic, partitions.keys().copied().collect())).collect_map()
 }

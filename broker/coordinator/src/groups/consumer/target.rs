@@ -11,7 +11,7 @@ use protocol::messages::{
     ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue, GroupKey,
     GroupValue,
 };
-use protocol::{Str, Uuid};
+use protocol::{CollectMap, Str, Uuid};
 
 use super::assignor::Subscriber;
 use super::{ConsumerGroup, Partitions};
@@ -74,7 +74,7 @@ impl ConsumerGroup {
             };
             (id.clone(), subscriber)
         };
-        let subscribers: BTreeMap<Str, Subscriber> = self.members.iter().map(subscriber).collect();
+        let subscribers: BTreeMap<Str, Subscriber> = self.members.iter().map(subscriber).collect_map();
         let count = |topic: Uuid| topics.by_id(topic).map_or(0, |topic| topic.partition_count());
         let target = self.assignor(&turn.config.consumer_assignors).assign(&subscribers, &count);
         for (member, partitions) in target {

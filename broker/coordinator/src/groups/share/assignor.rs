@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Uuid;
 use protocol::ids::PartitionId;
+use protocol::{CollectMap, Uuid};
 
 use super::StateTopics;
 use crate::groups::consumer::Partitions;
@@ -61,7 +61,7 @@ fn spread<P: Copy + Ord>(partitions: &[P], previous: &[BTreeSet<P>]) -> Vec<BTre
     let readers = members.div_ceil(partitions.len().max(1));
     let quota = readers * partitions.len() / members;
     let mut spare = readers * partitions.len() % members;
-    let mut vacancies: BTreeMap<P, usize> = partitions.iter().map(|id| (*id, readers)).collect();
+    let mut vacancies: BTreeMap<P, usize> = partitions.iter().map(|id| (*id, readers)).collect_map();
     let mut assigned = vec![BTreeSet::new(); members];
 
     for (kept, previous) in assigned.iter_mut().zip(previous) {

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use metadata::Topics;
-use protocol::Str;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::streams_group_heartbeat_response::Status;
 use protocol::messages::streams_group_topology_value::{CopartitionGroup, Subtopology, TopicInfo};
+use protocol::{CollectMap, Str};
 
 use super::records::assignment_bytes_max;
 use super::status::{StatusCode, summary};
@@ -105,8 +105,10 @@ impl<'a> Counts<'a> {
         let (fixed, flexible): (Vec<&TopicInfo>, Vec<&TopicInfo>) = (group.repartition_source_topics.iter())
             .filter_map(|i| subtopology.repartition_source_topics.get(*i as usize))
             .partition(|topic| topic.partitions > 0);
-        let given: BTreeMap<i32, &Str> =
-            sources.chain(fixed.iter().map(|topic| &topic.name)).map(|name| (self.of(name), name)).collect();
+        let given: BTreeMap<i32, &Str> = sources
+            .chain(fixed.iter().map(|topic| &topic.name))
+            .map(|name| (self.of(name), name))
+            .collect_map();
         if given.len() > 1 {
             let found =
                 summary(given.iter().map(|(count, name)| format!("{name} has {count}"))).unwrap_or_default();

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::CollectMap;
 use protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::StreamsHeartbeat;
@@ -111,5 +112,5 @@ fn read_offsets(sent: &[TaskOffset], topology: &Topology, tasks: &Tasks) -> Task
         Some((TaskId { subtopology, partition: sent.partition }, sent.offset))
     });
     let (assigned, others): (Vec<_>, Vec<_>) = offsets.partition(|(task, _)| tasks.contains_key(task));
-    assigned.into_iter().chain(others.into_iter().take(UNASSIGNED_OFFSETS_MAX)).collect()
+    assigned.into_iter().chain(others.into_iter().take(UNASSIGNED_OFFSETS_MAX)).collect_map()
 }

@@ -7,7 +7,7 @@ use metadata::topic_name;
 use protocol::messages::streams_group_heartbeat_request::TaskIds;
 use protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use protocol::messages::{GroupValue, StreamsGroupHeartbeatRequest};
-use protocol::{InternalTopic, Str};
+use protocol::{CollectMap, InternalTopic, Str};
 
 use super::records::{Key, MemberMetadata, topology_value};
 use super::status::summary;
@@ -106,7 +106,7 @@ impl StreamsHeartbeat {
         }
         if let Some(sent) = &request.client_tags {
             let sorted: BTreeMap<Str, Str> =
-                sent.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
+                sent.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect_map();
             let tags = sorted.into_iter().map(|(key, value)| KeyValue { key, value, ..Default::default() });
             metadata.client_tags = tags.collect();
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use protocol::Str;
 use protocol::messages::{GroupValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue};
+use protocol::{CollectMap, Str};
 
 use super::assignor::{Claim, Process, Task, Thread, assign};
 use super::records::target_value;
@@ -112,7 +112,7 @@ impl StreamsGroup {
         }
         let processes: Vec<Process<'_>> = threads.iter().map(|threads| process(threads, settings)).collect();
         let mut target: BTreeMap<Str, Tasks> =
-            self.members.keys().map(|id| (id.clone(), Tasks::new())).collect();
+            self.members.keys().map(|id| (id.clone(), Tasks::new())).collect_map();
         for (task, placement) in ids.iter().zip(assign(&processes, tasks, settings.replicas)) {
             for (Thread { process, index }, role) in placement {
                 target.entry(threads[process][index].0.clone()).or_default().insert(task.clone(), role);

@@ -6,7 +6,7 @@ use protocol::messages::streams_group_heartbeat_request as request;
 use protocol::messages::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::status::summary;
 use crate::groups::refusal::Refusal;
@@ -107,7 +107,8 @@ impl Topology {
         count_of_source: impl Fn(&Str) -> i32,
     ) -> Result<PartitionCounts<'_>, Refusal> {
         let fixed = self.repartition_topics().filter(|topic| topic.partitions > 0);
-        let mut counts: PartitionCounts<'_> = fixed.map(|topic| (&topic.name, topic.partitions)).collect();
+        let mut counts: PartitionCounts<'_> =
+            fixed.map(|topic| (&topic.name, topic.partitions)).collect_map();
         let mut pending: BTreeSet<(i32, &Str)> = counts.iter().map(|(name, count)| (*count, *name)).collect();
         pending.extend(self.source_topics().map(|name| (count_of_source(name), name)));
         let mut visited = BTreeSet::new();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use metadata::deliveries;
 use metadata::pair::Phase;
 use protocol::messages::describe_transactions_response::TransactionState as Described;
-use protocol::{ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str};
 
 use super::{TransactionShard, Turn};
 use crate::machine::{Entry, Moment};
@@ -62,7 +62,7 @@ impl TransactionShard {
             return Err(ErrorCode::ConcurrentTransactions);
         }
         let wanted: BTreeMap<Str, Transaction> =
-            described.into_iter().filter_map(|it| self.read(it)).collect();
+            described.into_iter().filter_map(|it| self.read(it)).collect_map();
         let removed = self.transactions.keys().filter(|id| !wanted.contains_key(*id));
         turn.effects.entries.extend(removed.map(records::tombstone));
         let changed = wanted.iter().filter(|(id, next)| self.transactions.get(*id) != Some(*next));

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use broker::partition::comparison::{RecordKind, RecordSum};
+use protocol::CollectMap;
 use protocol::stored_batches::REPAIRED;
 
 use super::gaps::finding;
@@ -19,7 +20,7 @@ pub(super) fn find(own: &[RecordSum], other: &[RecordSum]) -> Moves {
     only_in(other, own)
         .into_iter()
         .filter_map(|(content, offset)| Some((offset, *own_only.get(&content)?)))
-        .collect()
+        .collect_map()
 }
 
 fn only_in(one: &[RecordSum], other: &[RecordSum]) -> BTreeMap<(u64, u32, i32), i64> {
@@ -30,7 +31,7 @@ fn only_in(one: &[RecordSum], other: &[RecordSum]) -> BTreeMap<(u64, u32, i32), 
             .is_ok_and(|at| content(&other[at]) == content(record))
     };
     let records = one.iter().filter(|it| !it.is_aborted && it.kind != RecordKind::Marker && !is_shared(it));
-    records.map(|record| (content(record), record.offset)).collect()
+    records.map(|record| (content(record), record.offset)).collect_map()
 }
 
 /// The first right offset on which all other replicas agree, if they are at least two, and the own offset.

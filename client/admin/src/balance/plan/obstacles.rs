@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::CollectMap;
+
 use super::planning::Planning;
 use super::shares::EVEN_MEASURES;
 use super::{Cause, Freedom, Goal, Obstacle, Part, ReplicaState};
@@ -10,7 +12,7 @@ impl Planning<'_> {
     /// In the order of the goals.
     pub(super) fn obstacles(&self) -> Vec<Obstacle> {
         let mut found: BTreeMap<(Goal, Cause), Vec<usize>> =
-            self.general_causes().into_iter().map(|key| (key, Vec::new())).collect();
+            self.general_causes().into_iter().map(|key| (key, Vec::new())).collect_map();
         let racks: BTreeSet<usize> =
             self.brokers.iter().filter(|broker| broker.has_rack).map(|broker| broker.rack).collect();
         for (at, partition) in self.partitions.iter().enumerate() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::pair::calls::{Call, Change, Creation, Failure, Report, Step};
 use metadata::pair::{Pair, SAVED_TOPIC_PREFIX};
+use protocol::CollectMap;
 
 use super::progress::Progress;
 use super::side::Side;
@@ -29,7 +30,7 @@ impl Link {
     fn creation(&self, own: &Report, other: &Report, primary: Option<Pair>) -> Change {
         let given = if primary.is_some() { &self.to_primary } else { &self.to_standby };
         let defaults = DEFAULTS.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut settings: BTreeMap<String, String> = defaults.chain(given.clone()).collect();
+        let mut settings: BTreeMap<String, String> = defaults.chain(given.clone()).collect_map();
         if let Some(topics) = settings.get_mut("topics") {
             // Both clusters keep the saved records, whichever topics the user selects.
             topics.push_str(&format!(",{SAVED_TOPIC_PREFIX}[0-9]+"));

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::groups::topology::{Node, NodeType};
-use protocol::Str;
+use protocol::{CollectMap, Str};
 
 use crate::prelude::*;
 
@@ -44,7 +44,7 @@ pub(super) fn render(nodes: &[Node]) -> Markup {
 }
 
 fn edges(nodes: &[Node]) -> Edges {
-    let indexes: BTreeMap<&Str, usize> = nodes.iter().map(|node| &node.name).zip(0..).collect();
+    let indexes: BTreeMap<&Str, usize> = nodes.iter().map(|node| &node.name).zip(0..).collect_map();
     let mut edges = Edges::new();
     for (from, node) in nodes.iter().enumerate() {
         edges.extend(node.successors.iter().filter_map(|name| Some((from, *indexes.get(name)?))));

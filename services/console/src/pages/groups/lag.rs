@@ -1,12 +1,11 @@
 //! The first page of a group: its verdict with the cause, its lag as a chart, and its partitions.
 
-use std::collections::BTreeMap;
-
 use admin::Remarks;
 use admin::groups::describe::Described;
 use admin::groups::lag::{self, Total};
 use admin::groups::positions::{self, Position, Positions};
 use admin::groups::{GroupType, function_errors};
+use protocol::CollectMap;
 use protocol::access::{Operation, Resource};
 use protocol::history::Measure;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
@@ -101,8 +100,7 @@ fn partitions<'a>(
     positions: Positions<'a>,
     lags: &'a [PartitionLag],
 ) -> Markup {
-    let lags: BTreeMap<_, _> =
-        lags.iter().map(|lag| ((lag.topic.clone(), lag.partition_index), lag)).collect();
+    let lags = lags.iter().map(|lag| ((lag.topic.clone(), lag.partition_index), lag)).collect_map();
     let rows =
         positions.into_iter().map(|(key, position)| (key.clone(), (position, lags.get(&key).copied())));
     let offset = if group.kind == GroupType::Share { "Start offset" } else { "Committed offset" };

@@ -6,6 +6,7 @@ use admin::cluster_state::log_dirs_with;
 use admin::offsets::{EARLIEST, LATEST};
 use admin::replica_sizes::{ReplicaSize, Tier, replicas_in};
 use futures_util::future::{join_all, join4};
+use protocol::CollectMap;
 use protocol::access::Operation;
 use protocol::history::Measure;
 use protocol::messages::metadata_response::MetadataResponsePartition;
@@ -88,7 +89,7 @@ async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, ReplicaSize> {
     };
     let responses = join_all(by_leader.into_iter().map(send_to_leader)).await;
     let replicas = responses.iter().flatten().flat_map(replicas_in);
-    replicas.map(|((_, index), replica)| (index, ReplicaSize::of(replica))).collect()
+    replicas.map(|((_, index), replica)| (index, ReplicaSize::of(replica))).collect_map()
 }
 
 /// Where a tiered topic is stored, and its first error. Empty for other topics.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use protocol::CollectMap;
 use rows::{Row, Value};
 
 use super::catalog::Stored;
@@ -61,7 +62,7 @@ impl Stored {
             return None;
         }
         let mut arrays: BTreeMap<_, _> =
-            columns.into_iter().map(|at| (at, vec![Value::Null; items.len()])).collect();
+            columns.into_iter().map(|at| (at, vec![Value::Null; items.len()])).collect_map();
         for (number, item) in items.iter().enumerate() {
             let Value::Struct(members) = item else { return None };
             for (member, value) in members.iter().filter(|(_, value)| !value.is_null()) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use iceberg::{Partition, Place, Table};
+use protocol::CollectMap;
 use rows::{Column, Growth, Row, RowError, Value};
 
 use super::files::{FILE_BYTES_MAX, Files};
@@ -35,7 +36,7 @@ pub(super) async fn write(
     let shape =
         Shape::new(target.settings, target.base, &selection.schema, &target.key_columns, Growth::None);
     let mut assembly = Assembly { target, selection, shape, stored: BTreeMap::new(), rejections: Vec::new() };
-    let waiting: BTreeMap<_, _> = selection.rows.iter().filter_map(|it| Some((it.place()?, it))).collect();
+    let waiting = selection.rows.iter().filter_map(|it| Some((it.place()?, it))).collect_map();
     let mut ready: Vec<_> = selection.rows.iter().filter(|it| it.place().is_none()).collect();
     assert_eq!(waiting.len() + ready.len(), selection.rows.len(), "no two rows continue one stored row");
     let mut places: BTreeSet<_> = waiting.keys().copied().collect();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol::CollectMap;
+
 use crate::batch::Batch;
 use crate::destination::Rejection;
 
@@ -36,8 +38,8 @@ pub(super) fn write(batch: &Batch, rejections: &[Rejection]) -> String {
 
 pub(super) fn read(batch: &Batch, text: &[u8]) -> Option<Vec<Rejection>> {
     let note: Note = serde_json::from_slice(text).ok()?;
-    let reasons: BTreeMap<_, _> =
-        note.iter().flat_map(|(reason, places)| places.iter().map(move |it| (it, reason))).collect();
+    let reasons =
+        note.iter().flat_map(|(reason, places)| places.iter().map(move |it| (it, reason))).collect_map();
     let rejection = |(index, place): (usize, Vec<i64>)| {
         Some(Rejection { index, reason: String::clone(reasons.get(&place)?) })
     };

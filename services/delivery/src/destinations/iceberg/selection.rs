@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use iceberg::{Guesses, Metadata, Partition, Schema, Spec, Table};
+use protocol::CollectMap;
 use rows::{Column, Growth, Row, RowError};
 
 use super::creation::EarlyDeletes;
@@ -226,7 +227,7 @@ impl Selection {
         );
         rows.extend(history.rows.into_values());
         rows.sort_by_key(|it| it.index);
-        let partitions: BTreeMap<_, _> = numbers.into_iter().map(|(it, number)| (number, it)).collect();
+        let partitions = numbers.into_iter().map(|(it, number)| (number, it)).collect_map();
         Selection {
             schema: target.schema.with_columns(shape.columns),
             guesses: shape.inference.guesses,

@@ -1,8 +1,8 @@
 //! Turns records into the steps that change documents.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::CollectMap;
 use rows::{Path, Row, RowError, Value};
 
 use super::{HAS_KEY, INDEX, MERGES, ROUTING_FIELD, TIMESTAMP_FIELD};
@@ -93,7 +93,7 @@ impl Step {
 
 /// As in the server's partial updates, objects are merged, and all other values are replaced.
 fn merge<'a>(stored: &mut Row<'a>, new: Row<'a>) {
-    let positions: BTreeMap<_, _> = stored.iter().map(|(name, _)| name.clone()).zip(0_usize..).collect();
+    let positions = stored.iter().map(|(name, _)| name.clone()).zip(0_usize..).collect_map();
     for (name, value) in new {
         let Some(&at) = positions.get(&name) else {
             stored.push((name, value));

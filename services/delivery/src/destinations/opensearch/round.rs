@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::Method;
+use protocol::CollectMap;
 use rows::RowError;
 use serde_json::{Value as Json, json};
 
@@ -139,7 +140,7 @@ impl Store {
         let mut found: Vec<_> = wanted.iter().map(|(target, _)| (*target).clone()).zip(documents).collect();
         found.retain(|(_, it)| it.found || it.has_error(DENIED));
         found.sort_by_key(|(_, it)| it.version);
-        Ok(found.into_iter().collect())
+        Ok(found.into_iter().collect_map())
     }
 
     fn add(

@@ -1,7 +1,8 @@
 //! Writes the rows of a batch inside its transaction, and finds those that the server rejects.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use protocol::CollectMap;
 use rows::RowError;
 
 use super::catalog::Catalog;
@@ -216,7 +217,7 @@ impl<'a> Load<'a> {
         let of_steps: Vec<_> =
             steps.iter().map(|step| &step.shape).zip(undone(steps, self.table, &self.traits)).collect();
         let shapes: BTreeSet<_> = of_steps.iter().copied().collect();
-        let numbers: BTreeMap<_, _> = shapes.iter().copied().zip(0_usize..).collect();
+        let numbers = shapes.iter().copied().zip(0_usize..).collect_map();
         let branches = of_steps.iter().map(|shape| Some(numbers[shape].to_string())).collect();
         let texts = steps.iter().map(|step| Some(array(step.texts.iter().map(Option::as_deref)))).collect();
         let block = statements::sequence(

@@ -8,6 +8,7 @@ mod pieces;
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use protocol::CollectMap;
 use serde::{Deserialize, Serialize};
 
 use self::losses::Written;
@@ -212,8 +213,8 @@ impl Details {
     /// Those of a batch that is repeated.
     fn rejections(&self, stored: Vec<StoredRejection>, batch: &Batch) -> Vec<Rejection> {
         let parts = self.parts.iter().copied().chain(std::iter::repeat(None));
-        let mut reasons: BTreeMap<_, _> =
-            stored.into_iter().zip(parts).map(|(it, part)| ((it.0, it.1, part), it.2)).collect();
+        let mut reasons =
+            stored.into_iter().zip(parts).map(|(it, part)| ((it.0, it.1, part), it.2)).collect_map();
         let rejections = batch.records.iter().enumerate().filter_map(|(index, record)| {
             let part = record.part().filter(|_| !self.parts.is_empty());
             Some(Rejection { index, reason: reasons.remove(&(record.partition, record.offset, part))? })

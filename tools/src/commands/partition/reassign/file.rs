@@ -1,12 +1,12 @@
 //! Reads and writes the JSON files of `kafka-reassign-partitions` and `kafka-leader-election`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin::client::Client;
 use admin::reassignments::Assignment;
 use admin::reassignments::log_dirs::Placed;
-use protocol::{Str, text_file};
+use protocol::{CollectMap, Str, text_file};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
 
@@ -68,8 +68,7 @@ fn directory(path: &Path) -> std::path::PathBuf {
 }
 
 fn to_json(assignment: &Assignment, placed: &[Placed]) -> Value {
-    let dirs: BTreeMap<_, _> =
-        placed.iter().map(|it| ((it.key.clone(), it.broker), it.log_dir.as_str())).collect();
+    let dirs = placed.iter().map(|it| ((it.key.clone(), it.broker), it.log_dir.as_str())).collect_map();
     let partition = |(key, replicas): &(NamedPartition, Vec<i32>)| {
         let mut entry = json!({ "topic": key.0.as_str(), "partition": key.1, "replicas": replicas });
         let log_dirs: Vec<&str> =

@@ -3,7 +3,7 @@
 //! The controller reports which partitions are still moving. Progress in bytes compares each new replica with its
 //! leader: by size, or by offset if the topic is tiered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use admin::client::Client;
@@ -11,6 +11,7 @@ use admin::cluster_state::{self, ClusterState, PartitionState};
 use admin::reassignments::{Assignment, dead_targets, read_topics, seen};
 use admin::replica_sizes::{CopyProgress, copy_progress};
 use admin::wait_limit::WaitLimit;
+use protocol::CollectMap;
 use wire::client::NamedPartition;
 
 use super::row;
@@ -107,7 +108,7 @@ async fn poll(
     followers: &BTreeSet<(i32, NamedPartition)>,
 ) -> Result<Poll, String> {
     let mut ongoing = cluster_state::reassignments(client).await?;
-    let own: BTreeMap<_, _> = targets.iter().filter_map(|(key, _)| ongoing.remove_entry(key)).collect();
+    let own = targets.iter().filter_map(|(key, _)| ongoing.remove_entry(key)).collect_map();
     if own.is_empty() {
         return Ok(Poll::default());
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::registry::{Definition, context_prefix, qualified, unqualified};
+use protocol::CollectMap;
 use schemas::json::{self, Comments};
 use schemas::{Guid, GuidReference};
 use serde_json::Value;
@@ -44,7 +45,7 @@ impl<'a> Plan<'a> {
         let mut plan = Plan::default();
         let id = |entry: &Entry| (context_prefix(&entry.found.subject).to_owned(), entry.found.id);
         let mut owners: BTreeMap<Key, &Entry> =
-            target.versions.values().map(|entry| (id(entry), entry)).collect();
+            target.versions.values().map(|entry| (id(entry), entry)).collect_map();
         for wave in plan.order(source) {
             let mut missing = Vec::new();
             for entry in wave {
