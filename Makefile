@@ -57,9 +57,11 @@ test: quick ## run test-deps, the unit tests and a short form of each suite
 	@$(MAKE) --no-print-directory test-deps || echo "cannot install all programs for the tests; continuing without them" >&2
 	tests/run.sh
 
-test-deps: deps ## install kcat, Kafka's tools, clients in five languages and a browser for the tests
+test-deps: deps ## install kcat, Kafka's tools, clients in five languages, databases and a browser for the tests
 	@status=0; tests/runtimes.sh install || status=$$?; tests/console/run.sh install || status=$$?; \
-	  tests/aws/clients.sh install short || status=$$?; exit $$status
+	  tests/aws/clients.sh install short || status=$$?; \
+	  for name in postgres clickhouse opensearch; do services/delivery/tests/software.sh $$name > /dev/null || status=$$?; done; \
+	  exit $$status
 
 verify: deps ## check the format, scripts, clippy and the project's rules; changes no files
 	cargo fmt --all --check

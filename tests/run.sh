@@ -21,6 +21,7 @@ tests/runtimes.sh nextest run --locked --workspace "$@" || status=$?
 echo "slowest tests ($report has all times):"
 sed -nE 's/.*<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9]+).*/\3 \2 \1/p' "$report" | sort -rn \
   | awk 'NR <= 15 {printf "%5d s  %s %s\n", $1, $2, $3}'
+sed -n 's/.*PIN: /to find a planted bug sooner, pin /p' "$report"
 skipped=$(sed -n 's/.*SKIPPED: //p' "$report" | sort)
 if [ -n "$skipped" ]; then
   echo "$(wc -l <<< "$skipped") tests or parts of tests were skipped:"

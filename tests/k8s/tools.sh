@@ -17,6 +17,7 @@ KUBERNETES=1.34.4
 HELM_3=3.21.3
 HELM_4=4.3.1
 # What conda-forge has of them.
+HELM_3_PACKAGE=kubernetes-helm=3.19.0
 PACKAGES='kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 coredns=1.8.4'
 # The oldest and the newest Kubernetes that the chart is held against.
 SCHEMAS='1.28.0 1.34.0'
@@ -30,12 +31,18 @@ module_dir() { go mod download -json "$1" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p';
 go_install() { have "$1" || { say "building $1"; go install -ldflags "-s -w" "$2"; }; }
 
 chart_tools() {
-  # These tools run for seconds, and optimizing them takes minutes.
+  # conda-forge has only Helm. The others run for seconds, and optimizing them takes minutes.
   local -x GOFLAGS="$GOFLAGS '-gcflags=all=-N -l -dwarf=false'"
-  go_install helm helm.sh/helm/v3/cmd/helm@v$HELM_3
+  have helm || packaged_helm || go_install helm helm.sh/helm/v3/cmd/helm@v$HELM_3
   go_install kubeconform github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0
   have untt || unit_tester
   [ -e "$home/schemas/crd/certificate_v1.json" ] || schemas
+}
+
+packaged_helm() {
+  command -v micromamba > /dev/null &&
+    micromamba create -yqp "$home/helm3" --no-rc --override-channels -c conda-forge "$HELM_3_PACKAGE" > /dev/null &&
+    ln -sf "$home/helm3/bin/helm" "$home/bin/helm"
 }
 
 # Its go.mod replaces a module, which `go install` refuses.

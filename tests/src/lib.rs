@@ -14,6 +14,7 @@ pub mod member;
 pub mod process;
 pub mod random;
 pub mod relay;
+pub mod scripts;
 pub mod secured;
 pub mod signed_token;
 pub mod sim;

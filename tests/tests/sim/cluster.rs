@@ -1,7 +1,7 @@
 //! Simulates three controllers, three to five brokers and clients in one process. `sim::chaos` describes the faults.
 //!
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
-//! `WEIR_SIM_SEEDS` sets the number of seeds (default 200).
+//! `WEIR_SIM_SEEDS` sets the number of seeds.
 
 mod distance;
 mod failed_syncs;
@@ -48,17 +48,13 @@ fn sim_cluster_keeps_its_promises() {
 }
 
 /// Asserts that some seed detects the injected bug through the expected invariant.
-fn find(broken: Broken, promise: &str) {
-    let mut others = Vec::new();
-    for seed in 0..SEEDS_TO_FIND_A_BUG {
+#[track_caller]
+fn find(pinned_seed: u64, broken: Broken, promise: &str) {
+    seeds::search(pinned_seed, SEEDS_TO_FIND_A_BUG, |seed| {
         let violations = seeds::outcome(run, seed, broken).broken;
-        if violations.iter().any(|violations| violations.contains(promise)) {
-            println!("seed {seed}: {promise}");
-            return;
-        }
-        others.extend(violations.into_iter().map(|violations| format!("seed {seed}: {violations}")));
-    }
-    panic!("no seed shows it; what they show: {others:#?}");
+        println!("seed {seed}: {violations:#?}");
+        violations.iter().any(|violation| violation.contains(promise))
+    });
 }
 
 const LOST: &str = "was: \"acknowledged\"";
@@ -66,13 +62,13 @@ const LOST: &str = "was: \"acknowledged\"";
 #[test]
 fn sim_finds_lost_records_if_a_leader_acknowledges_before_replication() {
     let broker = broker::Broken { commits_alone: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, LOST);
+    find(0, Broken { broker, ..Default::default() }, LOST);
 }
 
 #[test]
 fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
     let broker = broker::Broken { never_truncates: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, "differ below");
+    find(0, Broken { broker, ..Default::default() }, "differ below");
 }
 
 /// This alone loses no records, because a follower also sends the epoch of its last record and truncates by the response. But readers
@@ -81,37 +77,37 @@ fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
 #[test]
 fn sim_finds_brokers_that_ignore_leader_epochs() {
     let broker = broker::Broken { ignores_epochs: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, "a reader was told the high watermark");
+    find(0, Broken { broker, ..Default::default() }, "a reader was told the high watermark");
 }
 
 #[test]
 fn sim_finds_reads_of_uncommitted_records() {
     let broker = broker::Broken { reads_ahead: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, "was: \"read\"");
+    find(0, Broken { broker, ..Default::default() }, "was: \"read\"");
 }
 
 #[test]
 fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
     let controller = controller::decide::Broken { trusts_unclean: true, ..Default::default() };
-    find(Broken { controller, ..Default::default() }, LOST);
+    find(0, Broken { controller, ..Default::default() }, LOST);
 }
 
 #[test]
 fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
-    find(Broken { never_flushes: true, ..Default::default() }, LOST);
+    find(0, Broken { never_flushes: true, ..Default::default() }, LOST);
 }
 
 #[test]
 fn sim_finds_offsets_that_regress_if_responses_precede_the_commit() {
     let broker = broker::Broken { responds_to_groups_early: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, "was acknowledged, and");
+    find(0, Broken { broker, ..Default::default() }, "was acknowledged, and");
 }
 
 #[test]
 fn sim_finds_records_and_offsets_that_are_deleted_because_a_clock_jumped() {
     let broker = broker::Broken { believes_clock: true, ..Default::default() };
-    find(Broken { broker, ..Default::default() }, LOST);
-    find(Broken { broker, ..Default::default() }, "the group committed");
+    find(0, Broken { broker, ..Default::default() }, LOST);
+    find(0, Broken { broker, ..Default::default() }, "the group committed");
 }
 
 #[test]

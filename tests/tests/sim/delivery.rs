@@ -270,26 +270,26 @@ fn sim_each_committed_record_is_delivered_or_rejected_exactly_once() {
     assert!(count < SEEDS as usize || struck.values().all(|times| *times >= count), "{struck:#?}");
 }
 
-fn find(broken: task::Broken, is_expected: fn(Violations) -> bool) {
-    assert!(
-        (0..SEEDS).any(|seed| is_expected(run(seed, broken, broken.transforms_again, &mut BTreeMap::new()))),
-        "{broken:?}"
-    );
+#[track_caller]
+fn find(pinned_seed: u64, broken: task::Broken, is_expected: fn(Violations) -> bool) {
+    seeds::search(pinned_seed, SEEDS, |seed| {
+        is_expected(run(seed, broken, broken.transforms_again, &mut BTreeMap::new()))
+    });
 }
 
 #[test]
 fn sim_finds_a_task_that_commits_no_plan() {
-    find(task::Broken { skips_plan: true, ..Default::default() }, |found| found.repeated > 0);
+    find(0, task::Broken { skips_plan: true, ..Default::default() }, |found| found.repeated > 0);
 }
 
 #[test]
 fn sim_finds_a_task_that_commits_before_it_writes() {
-    find(task::Broken { commits_before_write: true, ..Default::default() }, |found| found.lost > 0);
+    find(0, task::Broken { commits_before_write: true, ..Default::default() }, |found| found.lost > 0);
 }
 
 #[test]
 fn sim_finds_a_task_that_drops_dead_letters() {
-    find(task::Broken { drops_dead_letters: true, ..Default::default() }, |found| found.lost > 0);
+    find(0, task::Broken { drops_dead_letters: true, ..Default::default() }, |found| found.lost > 0);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Simulates faults for a classic group, a consumer group (KIP-848), and a group whose members change protocol.
 //!
-//! `WEIR_SIM_SEED` replays one seed. `WEIR_SIM_SEEDS` sets the number of seeds (default 200).
+//! `WEIR_SIM_SEED` replays one seed. `WEIR_SIM_SEEDS` sets the number of seeds.
 
 use std::time::Duration;
 
@@ -157,7 +157,7 @@ fn run(seed: u64, is_durable: bool, kinds: &[u64]) -> Vec<String> {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    host::sim::seeds(60)
+    tests::sim::seeds::selected(60)
 }
 
 #[test]
@@ -175,9 +175,8 @@ fn sim_groups_keep_their_promises() {
 /// Tests the checker: if a response is sent before its records are durable, it detects the loss in a power failure.
 #[test]
 fn sim_finds_groups_that_respond_before_their_records_are_durable() {
-    let is_found = (0..60).any(|seed| {
+    tests::sim::seeds::search(0, 60, |seed| {
         let outcome = std::panic::catch_unwind(|| run(seed, false, &[POWER]));
         outcome.is_ok_and(|broken| broken.iter().any(|result| result.contains("was acknowledged")))
     });
-    assert!(is_found, "sixty power losses without a sync lost nothing that was acknowledged");
 }

@@ -15,5 +15,5 @@ fn sim_a_restored_point_has_whole_transactions_with_their_offsets() {
 
 #[test]
 fn sim_finds_markers_without_the_time_of_the_decision() {
-    seeds::find(run, SEEDS, broker::Broken { omits_decision_times: true, ..Default::default() }, TORN);
+    seeds::find(run, 0, SEEDS, broker::Broken { omits_decision_times: true, ..Default::default() }, TORN);
 }

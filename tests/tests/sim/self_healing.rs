@@ -82,19 +82,20 @@ fn sim_balancer_heals_under_faults_and_then_rests() {
     seeds::check(run, 3, &[MOVED], 4);
 }
 
-fn find(broken: Broken, violation: &str) {
+#[track_caller]
+fn find(pinned_seed: u64, broken: Broken, violation: &str) {
     let shows = |seed| seeds::outcome(run, seed, broken).broken.iter().any(|line| line.contains(violation));
-    assert!((0..10).any(shows), "no seed shows: {violation}");
+    seeds::search(pinned_seed, 10, shows);
 }
 
 #[test]
 fn sim_finds_a_balancer_that_drops_replicas_early() {
     let controller = controller::decide::Broken { drops_replicas_early: true, ..Default::default() };
-    find(Broken { controller, ..Default::default() }, DROPPED_EARLY);
+    find(0, Broken { controller, ..Default::default() }, DROPPED_EARLY);
 }
 
 #[test]
 fn sim_finds_a_balancer_that_does_not_wait_for_a_restart() {
     let balancer = balancer::Broken { never_waits: true, ..Default::default() };
-    find(Broken { balancer, ..Default::default() }, NEEDLESS);
+    find(0, Broken { balancer, ..Default::default() }, NEEDLESS);
 }

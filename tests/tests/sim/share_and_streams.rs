@@ -31,13 +31,20 @@ fn sim_streams_groups_run_each_task_once_under_faults() {
 
 #[test]
 fn sim_finds_a_record_that_two_members_hold() {
-    seeds::find(shares::run, SEEDS, Broken { shares_records_twice: true, ..Default::default() }, HELD_TWICE);
+    seeds::find(
+        shares::run,
+        0,
+        SEEDS,
+        Broken { shares_records_twice: true, ..Default::default() },
+        HELD_TWICE,
+    );
 }
 
 #[test]
 fn sim_finds_an_accept_that_is_confirmed_before_it_is_stored() {
     seeds::find(
         shares::run,
+        0,
         SEEDS,
         Broken { acknowledges_before_write: true, ..Default::default() },
         DELIVERED_AFTER_END,
@@ -48,6 +55,7 @@ fn sim_finds_an_accept_that_is_confirmed_before_it_is_stored() {
 fn sim_finds_a_share_coordinator_that_does_not_fence() {
     seeds::find(
         shares::run,
+        0,
         SEEDS,
         Broken { ignores_share_epochs: true, ..Default::default() },
         DELIVERED_AFTER_END,
@@ -56,13 +64,14 @@ fn sim_finds_a_share_coordinator_that_does_not_fence() {
 
 #[test]
 fn sim_finds_a_dropped_dead_letter() {
-    seeds::find(shares::run, SEEDS, Broken { drops_dead_letters: true, ..Default::default() }, LOST);
+    seeds::find(shares::run, 0, SEEDS, Broken { drops_dead_letters: true, ..Default::default() }, LOST);
 }
 
 #[test]
 fn sim_finds_a_task_that_starts_before_it_is_released() {
     seeds::find(
         streams::run,
+        0,
         SEEDS,
         Broken { activates_tasks_early: true, ..Default::default() },
         ACTIVE_TWICE,
@@ -73,6 +82,7 @@ fn sim_finds_a_task_that_starts_before_it_is_released() {
 fn sim_finds_an_assignor_that_ignores_the_owners_of_tasks() {
     seeds::find(
         streams::run,
+        0,
         SEEDS,
         Broken { forgets_task_owners: true, ..Default::default() },
         MOVED_BY_RESTART,

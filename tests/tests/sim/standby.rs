@@ -77,13 +77,13 @@ fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
         sites.options.skips_catching_up = true;
         switch_over(sites, seed)
     };
-    seeds::find_with(hasty, 4, Broken::default(), ledger::LOST_OFFSET);
+    seeds::find_with(hasty, 0, 4, Broken::default(), ledger::LOST_OFFSET);
 }
 
 #[test]
 fn sim_finds_a_rejoin_that_saves_nothing() {
     let broken = broker::Broken { rejoins_without_saving: true, ..Default::default() };
-    seeds::find(disaster, DISASTER_VARIANTS, broken, ledger::LOST_RECORD);
+    seeds::find(disaster, 0, DISASTER_VARIANTS, broken, ledger::LOST_RECORD);
 }
 
 #[test]
@@ -91,6 +91,7 @@ fn sim_finds_a_promotion_that_keeps_the_leader_epochs() {
     let controller = decide::Broken { keeps_epochs_at_promotion: true, ..Default::default() };
     seeds::find_with(
         disaster,
+        0,
         DISASTER_VARIANTS,
         Broken { controller, ..Default::default() },
         ledger::SKIPPED,
@@ -102,6 +103,7 @@ fn sim_finds_a_primary_that_ignores_a_newer_promotion() {
     let controller = decide::Broken { ignores_promotions: true, ..Default::default() };
     seeds::find_with(
         disaster,
+        0,
         DISASTER_VARIANTS,
         Broken { controller, ..Default::default() },
         ledger::TWO_WRITERS,

@@ -20,13 +20,14 @@ fn sim_tiered_topics_keep_their_records_and_leak_no_objects_under_faults() {
 #[test]
 fn sim_finds_a_leader_that_trusts_a_failed_write_of_its_manifest() {
     let broken = broker::Broken { trusts_failed_manifest_writes: true, ..Default::default() };
-    seeds::find(run, SEEDS, broken, IN_NEITHER_TIER);
+    seeds::find(run, 0, SEEDS, broken, IN_NEITHER_TIER);
 }
 
 #[test]
 fn sim_finds_a_former_leader_that_overwrites_the_manifest() {
     seeds::find(
         run,
+        0,
         SEEDS,
         broker::Broken { overwrites_manifests: true, ..Default::default() },
         FORMER_LEADER,
@@ -37,6 +38,7 @@ fn sim_finds_a_former_leader_that_overwrites_the_manifest() {
 fn sim_finds_copies_of_segments_with_open_transactions() {
     seeds::find(
         run,
+        0,
         SEEDS,
         broker::Broken { copies_unstable_segments: true, ..Default::default() },
         ABORTED_READ,
@@ -45,7 +47,7 @@ fn sim_finds_copies_of_segments_with_open_transactions() {
 
 #[test]
 fn sim_finds_objects_that_are_never_deleted() {
-    seeds::find(run, SEEDS, broker::Broken { leaks_objects: true, ..Default::default() }, LEAKED);
+    seeds::find(run, 0, SEEDS, broker::Broken { leaks_objects: true, ..Default::default() }, LEAKED);
 }
 
 #[test]

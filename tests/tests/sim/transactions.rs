@@ -19,28 +19,29 @@ fn sim_transactions_are_atomic_and_end_under_faults() {
 }
 
 /// Asserts that a default seed detects the injected bug as the expected anomaly. About half of them or more do.
-fn find(broker: broker::Broken, kind: Kind) {
-    seeds::find(run, SEEDS, broker, &format!("{kind:?}"));
+#[track_caller]
+fn find(pinned_seed: u64, broker: broker::Broken, kind: Kind) {
+    seeds::find(run, pinned_seed, SEEDS, broker, &format!("{kind:?}"));
 }
 
 #[test]
 fn sim_finds_markers_that_precede_the_commit_record() {
-    find(broker::Broken { sends_markers_early: true, ..Default::default() }, Kind::TornTransaction);
+    find(0, broker::Broken { sends_markers_early: true, ..Default::default() }, Kind::TornTransaction);
 }
 
 #[test]
 fn sim_finds_a_coordinator_that_does_not_fence() {
-    find(broker::Broken { never_fences: true, ..Default::default() }, Kind::FencedCommit);
+    find(0, broker::Broken { never_fences: true, ..Default::default() }, Kind::FencedCommit);
 }
 
 #[test]
 fn sim_finds_reads_beyond_the_last_stable_offset() {
-    find(broker::Broken { ignores_last_stable_offset: true, ..Default::default() }, Kind::AbortedRead);
+    find(0, broker::Broken { ignores_last_stable_offset: true, ..Default::default() }, Kind::AbortedRead);
 }
 
 #[test]
 fn sim_finds_offsets_that_are_visible_before_the_commit() {
-    find(broker::Broken { shows_offsets_early: true, ..Default::default() }, Kind::UncommittedOffset);
+    find(0, broker::Broken { shows_offsets_early: true, ..Default::default() }, Kind::UncommittedOffset);
 }
 
 #[test]

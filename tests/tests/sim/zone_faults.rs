@@ -53,6 +53,7 @@ fn sim_finds_two_entries_in_one_epoch() {
     let controller = controller::decide::Broken { keeps_epoch_of_entries: true, ..Default::default() };
     seeds::find_with(
         chaos::run_in_zones,
+        0,
         16,
         Broken { controller, ..Default::default() },
         "two leaders in one epoch",

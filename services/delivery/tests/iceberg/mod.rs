@@ -20,8 +20,6 @@ use delivery::destination::{Context, Destination, Rejection};
 use delivery::options::Options;
 use host::sim::World;
 
-use crate::support;
-
 /// The root of the simulated store.
 const LOCATION: &str = "s3://lake/t";
 

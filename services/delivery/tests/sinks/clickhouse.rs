@@ -19,18 +19,15 @@ struct Server {
 }
 
 impl Server {
-    fn start() -> Server {
+    fn start() -> Option<Server> {
         let (tests, directory) =
             (concat!(env!("CARGO_MANIFEST_DIR"), "/tests"), tempfile::tempdir().unwrap());
-        let installed = Command::new(format!("{tests}/software.sh")).arg("clickhouse").output().unwrap();
-        assert!(installed.status.success(), "{installed:?}");
-        let mut python =
-            Command::new(format!("{}/bin/python", String::from_utf8_lossy(&installed.stdout).trim()));
+        let mut python = Command::new(format!("{}/bin/python", support::software("clickhouse")?));
         python.arg(format!("{tests}/sinks/clickhouse_front.py")).arg(directory.path()).stdout(Stdio::piped());
         let mut server = Server { front: python.spawn().unwrap(), url: String::new(), _directory: directory };
         let port = BufReader::new(server.front.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         server.url = format!("http://127.0.0.1:{port}");
-        server
+        Some(server)
     }
 
     fn sql(&self, statement: &str) -> String {
@@ -67,9 +64,8 @@ impl Drop for Server {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_created_table_gets_new_columns_and_deduplicates() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let mut destination = server.open("a`b", "append");
     destination.test().await.unwrap();
     let first = batch_of(0, 0, &[r#"{"n":1,"s`":"x"}"#, r#"{"n":1.5}"#]);
@@ -83,9 +79,8 @@ async fn a_created_table_gets_new_columns_and_deduplicates() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_repeated_batch_is_stored_once_without_its_bad_rows() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let columns = "i UInt8, d Decimal(9, 2), t DateTime64(3, 'UTC'), y Date, u UUID, a Array(Nullable(Int16)), \
         s LowCardinality(String) DEFAULT 'none', e Enum8('x' = 1, 'it''s, y' = -2), m Map(String, Float32), p IPv4, \
         twice UInt16 MATERIALIZED 2 * i, CONSTRAINT c CHECK i > 0";
@@ -122,9 +117,8 @@ async fn a_repeated_batch_is_stored_once_without_its_bad_rows() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn rows_on_which_a_key_or_an_index_fails_are_rejected() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let table = "CREATE TABLE own (p String, s String, x String, INDEX i toUInt8(x) TYPE minmax) ENGINE = MergeTree \
         PARTITION BY toUInt8(p) ORDER BY (p, toUInt8(s)) SETTINGS non_replicated_deduplication_window = 100";
     assert_eq!(server.sql(table), "");
@@ -151,9 +145,8 @@ async fn rows_on_which_a_key_or_an_index_fails_are_rejected() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn debezium_replaces_and_deletes_rows() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let event = |offset, id: i32, op: &str, text: &str| {
         let value = format!(r#"{{"op":"{op}","after":{{"the id":{id},"text":"{text}"}}}}"#);
         record(0, offset, Some(&format!(r#"{{"the id":{id}}}"#)), Some(&value))

@@ -52,11 +52,9 @@ async fn a_failed_upsert_is_not_repeated_after_the_deletion_of_its_key() {
 }
 
 #[tokio::test]
-#[ignore = "needs a JVM"]
 async fn repeated_batches_and_all_kinds_of_change_work_in_opensearch() {
-    let installed = Command::new("tests/software.sh").arg("opensearch").output().unwrap();
-    assert!(installed.status.success(), "{installed:?}");
-    let jars = format!("{}/lib/*", String::from_utf8(installed.stdout).unwrap().trim());
+    let Some(installed) = crate::support::software("opensearch") else { return };
+    let jars = format!("{installed}/lib/*");
     let (dir, mut java) = (tempfile::tempdir().unwrap(), Command::new("java"));
     java.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", &jars, "tests/software/Search.java"]);
     let (_server, url) = Server::start(java.arg(dir.path()), "/_cluster/health").await;

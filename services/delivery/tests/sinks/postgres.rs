@@ -48,15 +48,8 @@ struct Server {
 
 impl Server {
     fn start() -> Option<Server> {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/software.sh");
-        let found = Command::new(script).arg("postgres").output().unwrap();
-        if !found.status.success() {
-            assert!(std::env::var("CI").as_deref() != Ok("true"), "{found:?}");
-            println!("SKIPPED: PostgreSQL cannot be installed");
-            return None;
-        }
+        let programs = crate::support::software("postgres")?;
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let programs = String::from_utf8(found.stdout).unwrap().trim().to_owned();
         let server = Server { programs, directory: tempfile::tempdir().unwrap(), port };
         let started = server.shell(&format!("PASSWORD={PASSWORD} PORT={port}\n{START}"));
         assert!(started.status.success(), "{started:?}");

@@ -74,3 +74,16 @@ pub(crate) fn batch(number: u64, mut records: Vec<Record>) -> Batch {
 pub(crate) fn batch_of(number: u64, first_offset: i64, values: &[&str]) -> Batch {
     batch(number, (first_offset..).zip(values).map(|(at, value)| record(0, at, None, Some(value))).collect())
 }
+
+/// Installs a program with `software.sh`, and returns its path. Without it, the test is skipped, or fails in CI.
+#[allow(clippy::print_stdout)]
+pub(crate) fn software(name: &str) -> Option<String> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/software.sh");
+    let found = std::process::Command::new(script).arg(name).output().unwrap();
+    if !found.status.success() {
+        assert!(std::env::var_os("CI").is_none(), "{found:?}");
+        println!("SKIPPED: {name} cannot be installed");
+        return None;
+    }
+    Some(String::from_utf8(found.stdout).unwrap().trim().to_owned())
+}

@@ -65,7 +65,7 @@ fn sim_a_transform_that_responds_differently_each_time_loses_and_repeats_nothing
 
 #[test]
 fn sim_finds_a_task_that_transforms_a_repeated_batch_again() {
-    find(task::Broken { transforms_again: true, ..Default::default() }, |found| found.repeated > 0);
+    find(0, task::Broken { transforms_again: true, ..Default::default() }, |found| found.repeated > 0);
 }
 
 /// The output goes to the topic that `delivered` reads.

@@ -142,11 +142,11 @@ fn sim_patterns_stops_and_changes_of_tasks_lose_and_repeat_nothing() {
 #[test]
 fn sim_finds_a_handover_that_drops_the_open_plan() {
     let broken = task::Broken { drops_plan_in_handover: true, ..Default::default() };
-    assert!((0..SEEDS * 2).any(|seed| run(seed, broken).repeated > 0));
+    seeds::search(0, SEEDS * 2, |seed| run(seed, broken).repeated > 0);
 }
 
 #[test]
 fn sim_finds_a_task_that_commits_past_a_stopped_record() {
     let broken = task::Broken { commits_past_stop: true, ..Default::default() };
-    assert!((0..SEEDS).any(|seed| run(seed, broken).lost > 0));
+    seeds::search(0, SEEDS, |seed| run(seed, broken).lost > 0);
 }

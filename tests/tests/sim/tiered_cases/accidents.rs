@@ -42,6 +42,7 @@ fn a_heartbeat_from_before_a_pause_does_not_set_the_time_back() {
 fn sim_finds_a_leader_that_deletes_what_it_has_set_aside() {
     seeds::find(
         run,
+        0,
         SEEDS,
         broker::Broken { deletes_set_aside_segments: true, ..Default::default() },
         DELETED,
@@ -50,12 +51,12 @@ fn sim_finds_a_leader_that_deletes_what_it_has_set_aside() {
 
 #[test]
 fn sim_finds_a_broker_that_trusts_an_empty_store() {
-    seeds::find(run, SEEDS, broker::Broken { ignores_store_mark: true, ..Default::default() }, UNREADABLE);
+    seeds::find(run, 0, SEEDS, broker::Broken { ignores_store_mark: true, ..Default::default() }, UNREADABLE);
 }
 
 #[test]
 fn sim_finds_a_replica_that_deletes_segments_whose_objects_have_vanished() {
-    seeds::find(run, SEEDS, broker::Broken { trusts_listed_objects: true, ..Default::default() }, DELETED);
+    seeds::find(run, 0, SEEDS, broker::Broken { trusts_listed_objects: true, ..Default::default() }, DELETED);
 }
 
 type Files = Vec<(PathBuf, Vec<u8>)>;

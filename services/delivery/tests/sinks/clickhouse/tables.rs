@@ -14,9 +14,8 @@ use crate::support::batch_of;
 const AT_LEAST_ONCE: (&str, &str) = ("guarantee", "at-least-once");
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn rows_equal_those_that_the_server_reads_from_json() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let columns = "id Int8, at DateTime('Asia/Tokyo'), ms Array(DateTime64(3, 'America/New_York')), \
         items Nested(sku String, n Int32), `user.name` String, j JSON, d String DEFAULT 'none', \
         t Tuple(a Int8, `b, c` Nullable(String), e Enum8('x(' = 3), u UUID), p Point, \
@@ -54,9 +53,8 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_value_that_does_not_fit_is_rounded_widens_its_column_or_is_put_aside() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     server.execute("CREATE TABLE own (f Float32, t DateTime('UTC')) ENGINE = Memory");
     let batch = batch_of(0, 0, &[r#"{"f":52.5200066,"t":"2024-01-02T10:00:00.5Z"}"#]);
     assert_eq!(indexes(&server.open_with("own", &[AT_LEAST_ONCE]).write(&batch).await.unwrap()), [0]);
@@ -82,9 +80,8 @@ async fn a_value_that_does_not_fit_is_rounded_widens_its_column_or_is_put_aside(
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_row_on_which_a_view_fails_is_rejected_for_any_error_code() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     server.execute("CREATE TABLE entry (n UInt64) ENGINE = Null");
     server.execute("CREATE MATERIALIZED VIEW v ENGINE = Memory AS SELECT repeat('x', n) AS text FROM entry");
     let batch = batch_of(0, 0, &[r#"{"n":1}"#, r#"{"n":99999999}"#, r#"{"n":2}"#]);
@@ -93,9 +90,8 @@ async fn a_row_on_which_a_view_fails_is_rejected_for_any_error_code() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_preview_finds_all_rejections_and_a_stop_stores_the_rows_before_the_first() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     server.execute(
         "CREATE TABLE own (p Int8, s String) ENGINE = MergeTree PARTITION BY p ORDER BY toUInt8(s) \
          SETTINGS non_replicated_deduplication_window = 100",
@@ -132,9 +128,8 @@ impl Decoder for Altering {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn rows_are_not_misread_while_another_task_changes_a_type() {
-    let server = Arc::new(Server::start());
+    let Some(server) = Server::start().map(Arc::new) else { return };
     let mut destination = server.open_with("t", &[]);
     assert_eq!(destination.write(&batch_of(0, 0, &[r#"{"n":1}"#])).await, Ok(vec![]));
     let batch =
@@ -146,9 +141,8 @@ async fn rows_are_not_misread_while_another_task_changes_a_type() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn added_columns_follow_a_schema() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     for (number, kind, scale, value) in [(0, "int32", "2", "7"), (1, "string", "4", r#""x""#)] {
         let decimal = format!(
             r#""name":"org.apache.kafka.connect.data.Decimal","parameters":{{"scale":"{scale}","connect.decimal.precision":"12"}}"#
@@ -163,9 +157,8 @@ async fn added_columns_follow_a_schema() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_long_fraction_widens_its_column_and_a_distant_time_names_the_remedy() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let first = batch_of(0, 0, &[r#"{"n":0}"#, r#"{"n":0.0012345678901234567}"#]);
     assert_eq!(server.open_with("numbers", &[]).write(&first).await, Ok(vec![]));
     assert_eq!(server.sql("SELECT max(n), count(_overflow) FROM numbers"), "0.001234567890123457|1\n");

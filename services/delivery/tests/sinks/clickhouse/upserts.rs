@@ -10,9 +10,8 @@ use crate::support::{batch, record};
 const UPSERT: (&str, &str) = ("mode", "upsert");
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn the_rows_do_not_depend_on_where_batches_end() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let in_order = Features { partitions: 1, ..Features::ALL };
     let partitioned = ", _version UInt64, _deleted UInt8) ENGINE = ReplacingMergeTree(_version, _deleted) PARTITION BY id % 2";
     let cases = [
@@ -46,9 +45,8 @@ async fn the_rows_do_not_depend_on_where_batches_end() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn the_newest_change_wins_among_concurrent_tasks_and_the_rows_of_a_record() {
-    let server = &Server::start();
+    let Some(server) = &Server::start() else { return };
     let rows = expanded(0, &[r#"{"key":"a","n":1}"#, r#"{"key":"a","n":2}"#]);
     assert_eq!(server.open_with("t", &[UPSERT, ("key.fields", "key")]).write(&rows).await, Ok(vec![]));
     let writes = [1, 3, 0, 2].map(|task: i32| async move {
@@ -63,9 +61,8 @@ async fn the_newest_change_wins_among_concurrent_tasks_and_the_rows_of_a_record(
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_placeholder_never_takes_the_value_of_a_rejected_row() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let lines = [
         r#"a|{"n":1,"t":"good"}"#,
         r#"a|{"n":2,"t":"bad"}"#,
@@ -87,9 +84,8 @@ async fn a_placeholder_never_takes_the_value_of_a_rejected_row() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_truncate_also_deletes_many_rows_of_another_writer() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     server.execute(
         "CREATE TABLE t (n Int64, `a'b` LowCardinality(String), _version UInt64, _deleted UInt8) \
          ENGINE = ReplacingMergeTree(_version, _deleted) ORDER BY (`a'b`, n)",
@@ -103,9 +99,8 @@ async fn a_truncate_also_deletes_many_rows_of_another_writer() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_truncate_keeps_the_rows_of_other_topics() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     for batch in crate::sinks::truncate_of_one_topic() {
         assert_eq!(server.open_with("t", &[("mode", "debezium")]).write(&batch).await, Ok(vec![]));
     }
@@ -113,9 +108,8 @@ async fn a_truncate_keeps_the_rows_of_other_topics() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_tombstone_does_not_choose_the_type_of_the_key() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let mut destination = server.open_with("t", &[UPSERT, ("key.fields", "id")]);
     for batch in crate::sinks::tombstone_first() {
         assert_eq!(destination.write(&batch).await, Ok(vec![]));
@@ -124,9 +118,8 @@ async fn a_tombstone_does_not_choose_the_type_of_the_key() {
 }
 
 #[tokio::test]
-#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn a_placeholder_keeps_its_entry_in_the_overflow_column() {
-    let server = Server::start();
+    let Some(server) = Server::start() else { return };
     let lines = [
         r#"a|{"x":1,"y":1,"z":1}"#,
         r#"a|{"x":"big","y":"old"}"#,
