@@ -1,7 +1,7 @@
 # The benchmarks of single features. `make help-all` lists them.
 
 ##@ Benchmarks of features
-.PHONY: scale bench-transactions bench-groups bench-streams bench-tiered bench-zones bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console
+.PHONY: scale bench-transactions bench-groups bench-streams bench-tiered bench-zones bench-commands bench-registry bench-delivery bench-function bench-kinesis bench-size bench-mirror bench-tls bench-shared bench-console bench-metrics
 
 scale: build test-deps ## measure 10,000 partitions beside Kafka, 100 simulated brokers, a compaction and a coordinator load
 	SCALE=full KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING= $(WITH_RELEASE) cargo test --release --locked -p tests --test measurements scale:: -- --nocapture --test-threads 1
@@ -53,3 +53,6 @@ bench-shared: build ## measure the effect of 10,000 ACLs, a throttled client and
 bench-console: build test-deps ## measure the console's page times on a large cluster, and the cost of an open console
 	$(WITH_RELEASE) tests/console/run.sh node tests/console/bench.js pages
 	$(WITH_RELEASE) tests/console/run.sh node tests/console/bench.js cost
+
+bench-metrics: build ## measure a scrape of /metrics with 10,000 partitions and 1,000 groups
+	$(LONG_TESTS) --run-ignored only --no-capture figures_of_a_scrape
