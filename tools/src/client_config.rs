@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use admin::client::ClientConfig;
 use node::settings;
+use protocol::bounds::CLIENT_CONNECT_TIMEOUT;
 use wire::client::{ClientSecurity, SecurityError, with_java_names, without_files};
 
 use crate::cli::Target;
 
 pub(crate) const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Without `--timeout`, an interactive user waits at most this long for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// For one attempt, so that a frozen broker does not delay the next one for long. Attempts continue until the time-out.
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// Reads the settings for a second cluster from a file, ignoring the command line.
 pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
@@ -50,7 +51,7 @@ pub(crate) fn with_values(target: &Target) -> Result<(ClientConfig, BTreeMap<Str
     let bootstrap =
         addresses(target.bootstrap.as_deref().or(file.bootstrap.as_deref()).unwrap_or(BOOTSTRAP))?;
     let timeout = target.timeout.or(file.timeout).unwrap_or(TIMEOUT);
-    let connect_timeout = target.timeout.unwrap_or(timeout.min(CONNECT_TIMEOUT));
+    let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
     let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
     Ok((
         ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security },
@@ -169,14 +170,6 @@ mod tests {
         assert_eq!(read.bootstrap, ["c:3"]);
         let read = of(&target(None, None)).expect("read");
         assert_eq!((read.bootstrap, read.timeout), (vec![BOOTSTRAP.to_owned()], TIMEOUT));
-    }
-
-    #[test]
-    fn the_timeout_option_also_applies_to_connecting() {
-        for (option, expected) in [(None, 5), (Some(2), 2), (Some(60), 60)] {
-            let target = Target { timeout: option.map(Duration::from_secs), ..target(None, None) };
-            assert_eq!(of(&target).expect("read").connect_timeout, Duration::from_secs(expected));
-        }
     }
 
     #[test]

@@ -174,3 +174,17 @@ fn consume_succeeds_on_a_closed_pipe_and_leaves_the_records_to_the_next_run() {
         assert_eq!(consumed, lines(0..3), "{options:?}");
     }
 }
+
+/// One attempt to connect takes at most five seconds.
+#[test]
+fn the_timeout_option_also_covers_connecting() {
+    let node = tests::process::Node::start(&[]);
+    let pid = tests::process::Server::pid(&node);
+    tests::process::signal(pid, "-STOP");
+    let mut command = tests::command::weir_command(&node.bootstrap(), "topic list --timeout 60");
+    let mut child = command.spawn().unwrap();
+    let wait = tests::wait::Wait::up_to(std::time::Duration::from_secs(8));
+    let has_ended = wait.try_until(|| child.try_wait().unwrap()).is_ok();
+    tests::process::signal(pid, "-CONT");
+    assert!(child.wait().unwrap().success() && !has_ended);
+}

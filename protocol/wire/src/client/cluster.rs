@@ -81,7 +81,7 @@ pub struct ClusterOptions {
     /// Whether a metadata request may create a missing topic, if the brokers allow that.
     pub allow_auto_topic_creation: bool,
     /// Whether to retry when no broker is reachable. Interactive commands should fail immediately. They still wait for
-    /// a coordinator to move.
+    /// a coordinator to move, and repeat an attempt to connect that has timed out.
     pub retry_unconnected: bool,
     /// Whether requests that any broker can handle go to the bootstrap servers first.
     pub prefers_bootstrap: bool,
@@ -108,7 +108,7 @@ impl Default for ClusterOptions {
 impl ClusterOptions {
     /// Whether this error permits a retry. The caller must also apply `retry_max`.
     pub fn may_retry(&self, error: &ClusterError) -> bool {
-        let is_unconnected = matches!(error, ClusterError::Call(CallError::Connect { .. }));
+        let is_unconnected = matches!(error, ClusterError::Call(error) if error.is_unreachable());
         error.is_retriable() && (self.retry_unconnected || !is_unconnected)
     }
 }

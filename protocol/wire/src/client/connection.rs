@@ -28,6 +28,9 @@ use crate::reply::{Body, Encoded, framed};
 
 const TASK_ENDED: &str = "its task ended";
 
+/// The reason of `CallError::Connect` for a peer that is silent or slow.
+pub(super) const CONNECT_TIMED_OUT: &str = "time-out";
+
 /// The reason why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
@@ -52,6 +55,11 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Whether connecting failed for another reason than a time-out, such as a closed port or an unknown name.
+    pub(super) fn is_unreachable(&self) -> bool {
+        matches!(self, CallError::Connect { reason, .. } if &**reason != CONNECT_TIMED_OUT)
+    }
+
     /// Another attempt may succeed.
     pub fn is_retriable(&self) -> bool {
         matches!(self, CallError::Closed { .. } | CallError::Connect { .. } | CallError::TimedOut { .. })

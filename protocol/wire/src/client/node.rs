@@ -22,7 +22,9 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Request, Str};
 use tokio::sync::Mutex;
 
-use super::connection::{CallError, Connection, ConnectionOptions, decode_body, encode_body};
+use super::connection::{
+    CONNECT_TIMED_OUT, CallError, Connection, ConnectionOptions, decode_body, encode_body,
+};
 use super::relay::{HUNG, Relay, until_hung};
 use super::security::ClientSecurity;
 use super::timeout_growth::TimeoutGrowth;
@@ -294,7 +296,7 @@ impl Connector {
         let limit = self.growth.apply(self.options.connect_timeout, clock.now());
         let connected = clock.timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| {
             self.timed_out();
-            Err(self.connect_error("time-out"))
+            Err(self.connect_error(CONNECT_TIMED_OUT))
         });
         (connected, clock.now())
     }

@@ -19,13 +19,23 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
 pub(super) async fn run(client: &Client, command: Option<FeaturesCommand>) -> Result<Output, String> {
-    let brokers: Vec<i32> = client.metadata(Some(&[])).await?.brokers.iter().map(|b| b.node_id).collect();
-    let broker = *brokers.first().ok_or("no broker is alive")?;
-    let versions = versions_of(client, broker).await?;
+    let versions = versions_of_any(client).await?;
     match command {
         None | Some(FeaturesCommand::List) => Ok(show(&versions)),
         Some(FeaturesCommand::Set { levels, dry_run }) => set(client, &versions, &levels, dry_run).await,
     }
+}
+
+/// The metadata lists a frozen broker until its session expires.
+async fn versions_of_any(client: &Client) -> Result<ApiVersionsResponse, String> {
+    let mut failure = "no broker is alive".to_owned();
+    for broker in client.metadata(Some(&[])).await?.brokers {
+        match versions_of(client, broker.node_id).await {
+            Err(why) => failure = why,
+            versions => return versions,
+        }
+    }
+    Err(failure)
 }
 
 fn show(versions: &ApiVersionsResponse) -> Output {
