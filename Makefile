@@ -4,7 +4,7 @@ PREFIX ?= /usr/local
 NATIVE_ARCH := $(subst x86_64,amd64,$(subst aarch64,arm64,$(shell uname -m)))
 ARCH = $(NATIVE_ARCH)
 CROSS_ARCH = $(filter-out $(NATIVE_ARCH),$(ARCH))
-RELEASE_BINARY = $(abspath $(or $(WEIR_BINARY),target/release/weir))
+RELEASE_BINARY = $(shell realpath -m "$(or $(WEIR_BINARY),target/release/weir)")
 WITH_RELEASE = WEIR_BINARY="$(RELEASE_BINARY)"
 
 ##@ Build and run

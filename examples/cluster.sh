@@ -76,7 +76,7 @@ keep_running() { # NODE
 
 prepare_environment() {
   local name
-  [ -x "$WEIR" ] || { echo "$WEIR is missing; run make build" >&2; exit 1; }
+  [ -x "$WEIR" ] || { echo "$WEIR is missing; run make quick" >&2; exit 1; }
   # A variable such as WEIR_LOG_DIRS would override the nodes' files, and point them to the user's own data.
   for name in "${!WEIR_@}"; do
     [[ $name == WEIR_CACHE || $name == WEIR_LOG ]] || export -n "${name?}"

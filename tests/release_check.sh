@@ -5,18 +5,28 @@
 # To start over, delete target/release-check.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-[ $# != 0 ] || { echo "release-check: SUITES is empty; \`make help-all\` lists the suites" >&2; exit 2; }
 
 # A test whose program is missing fails, and is not skipped.
 export CI=true
 
+fail() { echo "release-check: $*" >&2; exit 2; }
+[ $# != 0 ] || fail "SUITES is empty; \`make help-all\` lists the suites"
+[ -e .git ] || fail "it needs a clone of the repository, because git identifies the sources"
+makefiles=(Makefile tests/suites.mk tests/bench/benchmarks.mk)
+for suite; do
+  grep -q "^$suite:.* ##" "${makefiles[@]}" || fail "there is no suite $suite; \`make help-all\` lists the suites"
+done
+
 inputs() {
+  local name
   git rev-parse 'HEAD^{tree}'
   git diff --binary HEAD
   git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum
   [ -z "${WEIR_BINARY:-}" ] || sha256sum < "$WEIR_BINARY"
-  # A shortened run, such as one with FAULTS=1, must not count for the full one.
-  grep -oE '[A-Z_]+=(\\.|[^ ])*' <<< "${MAKEFLAGS:-}" | grep -v '^SUITES=' | sort || true
+  # A shortened run, such as one with FAULTS=1, must not count for the full one. Make exports its arguments.
+  for name in $(grep -ohP '\$\(\K[A-Z_]+' "${makefiles[@]}" | sort -u) "${!WEIR_SIM_@}"; do
+    [ "$name" = SUITES ] || echo "$name=${!name:-}"
+  done
 }
 
 results=target/release-check/$(inputs | sha256sum | cut -c-12)

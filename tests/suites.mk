@@ -8,18 +8,22 @@ SEEDS ?= 50
 SECONDS_PER_TARGET ?= 60
 FROM ?= a5a8a259
 LONG_TESTS = $(WITH_RELEASE) tests/run.sh --profile long
-SUITES ?= all-processes all-seeds rustdoc examples extremes faults balancer steering frameworks deliveries functions aws \
+SUITES ?= all-processes all-seeds speed-limits rustdoc examples extremes faults balancer steering frameworks deliveries functions aws \
   console mirror-long standby differential-random upgrade sim properties transaction-search bench scale fuzz k8s images \
   arm64 kernel-tls
 
 ##@ Long suites
-.PHONY: all-processes all-seeds rustdoc examples sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
+.PHONY: all-processes all-seeds speed-limits rustdoc examples sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
 
 all-processes: build test-deps ## run the tests with processes on the optimized binary, also those that `make test` leaves out
 	$(LONG_TESTS) -E 'binary(processes) | binary(measurements) | binary(destinations)'
 
 all-seeds: deps ## run the simulations and the other tests with all their fixed seeds
 	SIM=long tests/run.sh --profile long -E 'not (binary(processes) | binary(measurements) | binary(destinations))'
+
+speed-limits: build ## check the CPU time of each command, and of a plan for 100,000 partitions
+	$(LONG_TESTS) --run-ignored only each_command_finishes_in_less_than_50_ms
+	cargo test --release --locked -p admin --test planner -- --ignored
 
 rustdoc: deps ## check the links and the syntax of documentation comments
 	RUSTDOCFLAGS="-D warnings -A rustdoc::invalid_rust_codeblocks" cargo doc --locked --workspace --no-deps --document-private-items --quiet

@@ -22,6 +22,7 @@ for options in {,'--map-root-user '}{'--pid --kill-child --mount-proc',--mount};
 done
 [ "${#namespace[@]}" != 0 ] || { echo "aws tests: unshare and ip cannot make a network namespace" >&2; exit 77; }
 
+[ -n "${WEIR_BINARY:-}" ] || make -C "$here/../.." quick >&2
 weir=$(realpath -e "${WEIR_BINARY:-$here/../../target/debug/weir}")
 clients=$("$here/clients.sh" dir)
 "$here/clients.sh" have "$form" || { echo "aws tests: run tests/aws/clients.sh install $form" >&2; exit 1; }

@@ -55,6 +55,7 @@ case ${1:-} in
   have) has_packages && command -v chromium-headless-shell > /dev/null && command -v nginx > /dev/null ;;
   test)
     install_all
+    [ -n "${WEIR_BINARY:-}" ] || make -C "$root" quick >&2
     files=("$here"/*.test.js)
     [ -z "${2:-}" ] || files=("$here/$2.test.js")
     exec node --test --test-concurrency=1 --test-reporter=spec ${3:+"--test-name-pattern=$3"} "${files[@]}"

@@ -308,6 +308,7 @@ fn best_seconds(node: &Node, args: &[&str]) -> (f64, f64) {
 }
 
 #[test]
+#[ignore = "a measurement of optimized code: `make speed-limits`"]
 fn each_command_finishes_in_less_than_50_ms() {
     let node = node_with_records();
     reset(&node, &["--to-earliest"]);

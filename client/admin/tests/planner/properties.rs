@@ -255,6 +255,7 @@ fn cpu_seconds() -> f64 {
 /// Ten brokers are new, one is lost, most partitions have two replicas in a rack, and each broker has an empty disk.
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "a measurement of optimized code: `make speed-limits`"]
 fn a_hundred_thousand_partitions_on_a_hundred_brokers_take_under_ten_cpu_seconds() {
     let mut dice = Dice(1);
     let partitions = (0..100_000).map(|_| dice.partition(90, 3, GB)).collect();
