@@ -64,4 +64,4 @@ for suite in "${suites[@]}"; do
   has_passed "$suite" || run_suite "$suite"
   has_passed "$suite" || status=1
 done
-exit "$status"
+[ "$status" = 0 ]

@@ -1,4 +1,4 @@
-//! Tells the binary which of cargo's profiles has built it.
+//! Passes the name of cargo's profile to the binary.
 
 fn main() {
     let profile = std::env::var("PROFILE").expect("cargo sets it");

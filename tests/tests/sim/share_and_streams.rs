@@ -44,7 +44,7 @@ fn sim_finds_a_record_that_two_members_hold() {
 fn sim_finds_an_accept_that_is_confirmed_before_it_is_stored() {
     seeds::find(
         shares::run,
-        0,
+        2,
         SEEDS,
         Broken { acknowledges_before_write: true, ..Default::default() },
         DELIVERED_AFTER_END,
