@@ -87,7 +87,8 @@ fn find(
     };
     if let Some(partner) = partner {
         let found = referral::coordinator(partner, topic, key).ok_or(ErrorCode::CoordinatorNotAvailable);
-        return found.inspect_err(|_| cx.disconnect());
+        let (id, host, port) = found.inspect_err(|_| cx.disconnect())?;
+        return Ok((referral::coordinator_id(broker, cx, id), host, port));
     }
     let key = match kind {
         SHARE => &ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?.to_string(),

@@ -57,3 +57,13 @@ pub(super) fn coordinator(
     let broker = partner.brokers.iter().find(|broker| broker.node_id == leader)?;
     Some((leader, broker.host.clone(), broker.port))
 }
+
+/// The id under which a client learns of the partner's coordinator.
+///
+/// franz-go ignores the address of a coordinator, and uses the one that it has for the id. That may be a broker of this
+/// cluster. Only an unknown id makes it load the addresses again. It may then repeat its request here, so half of the
+/// responses have the real id.
+pub(super) fn coordinator_id(broker: &Broker, cx: &Context, id: i32) -> i32 {
+    let is_franz_go = cx.software().is_some_and(|software| *software.name == *"kgo");
+    if is_franz_go && broker.host.entropy().below(2) == 0 { i32::MAX } else { id }
+}

@@ -109,6 +109,19 @@ fn clients_continue_through_a_switchover_and_back() {
     }
 }
 
+/// A consumer is in this state if it has just lost its partitions.
+#[test]
+fn franz_go_finds_the_new_coordinator_without_a_failed_fetch() {
+    if !runtimes::have("franz-go") {
+        return;
+    }
+    let sites = Sites::start();
+    let application = Application::start(&sites, "franz-go", "lines", &["commits"]);
+    application.await_commits();
+    sites.execute(1, "switchover");
+    application.await_commits();
+}
+
 #[test]
 fn clients_continue_after_a_failover_and_rejoin_saves_the_rest() {
     let mut sites = Sites::start();

@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
@@ -34,7 +37,27 @@ func (c franzClient) producer(acknowledged func([]byte)) sender {
 	}
 }
 
+// commit reads nothing, so no failed fetch makes the client refresh its metadata.
+func (c franzClient) commit(group string) {
+	// Later versions of OffsetCommit need the id of the topic.
+	client := c.connect(kgo.MaxVersions(kversion.V3_5_0()))
+	request := kmsg.NewPtrOffsetCommitRequest()
+	request.Group = group
+	partitions := []kmsg.OffsetCommitRequestTopicPartition{kmsg.NewOffsetCommitRequestTopicPartition()}
+	request.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: c.topic, Partitions: partitions}}
+	for range time.Tick(commitInterval) {
+		response, err := request.RequestWith(context.Background(), client)
+		if err == nil && response.Topics[0].Partitions[0].ErrorCode == 0 {
+			fmt.Println("committed")
+		}
+	}
+}
+
 func (c franzClient) consume(group, protocol string) {
+	if protocol == "commits" {
+		c.commit(group)
+		return
+	}
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(group),
 		kgo.ConsumeTopics(c.topic),

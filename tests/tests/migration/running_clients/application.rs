@@ -69,6 +69,13 @@ impl Application {
         }
     }
 
+    /// For the protocol `commits`. It waits for several, because one may have been in flight.
+    pub(super) fn await_commits(&self) {
+        let count = || self.program.lines("committed").len();
+        let before = count();
+        LONG_WAIT.until("the client commits offsets", || count() > before + 2);
+    }
+
     pub(super) fn longest_pauses(&self, since: Instant) -> String {
         let pause = |word: &&str| {
             let lines = self.program.lines(word);
