@@ -316,7 +316,7 @@ pub(super) fn source(context: &MirrorContext, mirror: &Mirror) -> Result<Cluster
 /// Describes an error from the source and how to fix it.
 pub(super) fn to_message(error: &ClusterError) -> String {
     match error {
-        ClusterError::Call(CallError::Connect { peer, reason }) => {
+        ClusterError::Call(CallError::Connect { peer, reason, .. }) => {
             format!(
                 "cannot connect to {peer} ({reason}): brokers must reach every broker of the source by the address that it advertises"
             )

@@ -152,10 +152,10 @@ impl From<&AdminError> for String {
 fn explain_call(kind: ErrorKind, error: &CallError) -> AdminError {
     let new = |message: String| AdminError::new(kind, message);
     match error {
-        CallError::Connect { peer, reason } | CallError::Closed { peer, reason } if **reason == *HUNG => {
+        CallError::Connect { peer, reason, .. } | CallError::Closed { peer, reason } if **reason == *HUNG => {
             new(format!("the broker at {peer} does not respond"))
         }
-        CallError::Connect { peer, reason } => new(format!("cannot connect to {peer} ({reason})"))
+        CallError::Connect { peer, reason, .. } => new(format!("cannot connect to {peer} ({reason})"))
             .with_advice("; check that the broker is running and that -b is correct"),
         CallError::Closed { peer, reason } if reason.contains("CertificateRequired") => {
             new(format!("{peer} requires a client certificate; set ssl.keystore.location"))

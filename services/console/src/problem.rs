@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn a_typed_error_gives_the_same_problem_as_its_text() {
         let of_calls = [
-            CallError::Connect { peer: "b:9092".into(), reason: "refused".into() },
+            CallError::unreachable("b:9092", "refused"),
             CallError::Closed { peer: "b:9092".into(), reason: "reset".into() },
             CallError::Untrusted { peer: "b:9092".into(), reason: "expired".into() },
             CallError::TimedOut { peer: "b:9092".into(), key: ApiKey::Metadata },

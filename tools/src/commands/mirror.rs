@@ -294,7 +294,7 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
     let source = Client::new(client.host.clone(), &client_config::of_file(file)?, false);
     match source.cluster.refresh(Some(&[])).await {
         Ok(_) => Ok(source),
-        Err(ClusterError::Call(CallError::Connect { peer, reason })) => Err(format!(
+        Err(ClusterError::Call(CallError::Connect { peer, reason, .. })) => Err(format!(
             "cannot connect to the source at {peer} ({reason}): check that the broker is running and that bootstrap.servers in {} is correct",
             file.display()
         )),

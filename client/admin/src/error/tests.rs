@@ -49,7 +49,7 @@ fn an_error_of_the_client_keeps_its_kind_and_code() {
 fn only_the_full_message_names_options_of_the_command() {
     let cases: [(AdminError, &str, &str); 4] = [
         (
-            CallError::Connect { peer: "b:9092".into(), reason: "refused".into() }.into(),
+            CallError::unreachable("b:9092", "refused").into(),
             "cannot connect to b:9092 (refused)",
             "; check that the broker is running and that -b is correct",
         ),

@@ -108,7 +108,8 @@ impl Default for ClusterOptions {
 impl ClusterOptions {
     /// Whether this error permits a retry. The caller must also apply `retry_max`.
     pub fn may_retry(&self, error: &ClusterError) -> bool {
-        let is_unconnected = matches!(error, ClusterError::Call(error) if error.is_unreachable());
+        let is_unconnected =
+            matches!(error, ClusterError::Call(CallError::Connect { has_timed_out: false, .. }));
         error.is_retriable() && (self.retry_unconnected || !is_unconnected)
     }
 }

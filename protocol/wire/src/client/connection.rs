@@ -28,9 +28,6 @@ use crate::reply::{Body, Encoded, framed};
 
 const TASK_ENDED: &str = "its task ended";
 
-/// The reason of `CallError::Connect` for a peer that is silent or slow.
-pub(super) const CONNECT_TIMED_OUT: &str = "time-out";
-
 /// The reason why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
@@ -39,7 +36,7 @@ pub enum CallError {
     Closed { peer: Arc<str>, reason: Arc<str> },
     /// The request was not sent.
     #[error("cannot connect to {peer}: {reason}")]
-    Connect { peer: Arc<str>, reason: Arc<str> },
+    Connect { peer: Arc<str>, reason: Arc<str>, has_timed_out: bool },
     /// TLS or authentication failed. The request was not sent, and a retry would fail too.
     #[error("no secure connection to {peer}: {reason}")]
     Untrusted { peer: Arc<str>, reason: Arc<str> },
@@ -55,9 +52,9 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether connecting failed for another reason than a time-out, such as a closed port or an unknown name.
-    pub(super) fn is_unreachable(&self) -> bool {
-        matches!(self, CallError::Connect { reason, .. } if &**reason != CONNECT_TIMED_OUT)
+    /// A failure to connect that is not a time-out, such as a closed port or an unknown name.
+    pub fn unreachable(peer: impl Into<Arc<str>>, reason: impl Into<Arc<str>>) -> CallError {
+        CallError::Connect { peer: peer.into(), reason: reason.into(), has_timed_out: false }
     }
 
     /// Another attempt may succeed.
@@ -188,8 +185,7 @@ impl Connection {
     ) -> Result<(Connection, Option<Duration>), CallError> {
         let peer: Arc<str> = Arc::from(address);
         let stream = host.net().connect(address).await;
-        let stream = stream
-            .map_err(|e| CallError::Connect { peer: Arc::clone(&peer), reason: e.to_string().into() })?;
+        let stream = stream.map_err(|e| CallError::unreachable(Arc::clone(&peer), e.to_string()))?;
         let Some(security) = security else {
             return Ok((Connection::start(host, stream, address, options), None));
         };

@@ -22,9 +22,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Request, Str};
 use tokio::sync::Mutex;
 
-use super::connection::{
-    CONNECT_TIMED_OUT, CallError, Connection, ConnectionOptions, decode_body, encode_body,
-};
+use super::connection::{CallError, Connection, ConnectionOptions, decode_body, encode_body};
 use super::relay::{HUNG, Relay, until_hung};
 use super::security::ClientSecurity;
 use super::timeout_growth::TimeoutGrowth;
@@ -280,7 +278,7 @@ impl Inner {
 
 impl Connector {
     fn connect_error(&self, reason: impl Into<Arc<str>>) -> CallError {
-        CallError::Connect { peer: Arc::clone(self.target.name()), reason: reason.into() }
+        CallError::unreachable(Arc::clone(self.target.name()), reason)
     }
 
     fn timed_out(&self) {
@@ -296,7 +294,8 @@ impl Connector {
         let limit = self.growth.apply(self.options.connect_timeout, clock.now());
         let connected = clock.timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| {
             self.timed_out();
-            Err(self.connect_error(CONNECT_TIMED_OUT))
+            let peer = Arc::clone(self.target.name());
+            Err(CallError::Connect { peer, reason: "time-out".into(), has_timed_out: true })
         });
         (connected, clock.now())
     }

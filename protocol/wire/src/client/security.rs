@@ -154,7 +154,7 @@ impl ClientSecurity {
                 let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
                 let hint =
                     if is_closed { "; the listener may not use TLS, see security.protocol" } else { "" };
-                CallError::Connect { peer: Arc::clone(address), reason: format!("{error}{hint}").into() }
+                CallError::unreachable(Arc::clone(address), format!("{error}{hint}"))
             }
         })
     }
