@@ -15,9 +15,9 @@
 //! |---|---|
 //! | a record | if it is the newest of its key, or newer than what step 1 read |
 //! | a record without a key | always: it was written before the topic was compacted, and nothing has replaced it. Kafka deletes it |
-//! | a tombstone | like a record, but only until its delete horizon: `delete.retention.ms` after its first cleaning |
+//! | a tombstone | like a record, but only until its delete horizon: `delete.retention.ms` after its first cleaning; longer while a replica is out of sync |
 //! | a record of an aborted transaction | never |
-//! | a transaction marker | while a batch of its transaction remains, and then like a tombstone; always while a replica is out of sync |
+//! | a transaction marker | while a batch of its transaction remains, and then like a tombstone |
 //! | the last batch of a producer or of the log | at least as an empty batch, for the next sequence number or offset |
 //!
 //! **Invariant:** the cleaner only reads the log. A failed or cancelled cleaning leaves only files in its own
@@ -69,9 +69,9 @@ pub struct CleaningRules {
     pub buffer_bytes: usize,
     /// The secret for hashing record keys.
     pub secret: (u64, u64),
-    /// Keep transaction markers beyond their delete horizon. A replica that is out of sync may have the records of a
-    /// transaction but not its marker, and would never learn the outcome.
-    pub keeps_markers: bool,
+    /// Keep tombstones and transaction markers. A replica that is out of sync may have a record but not its tombstone
+    /// or marker, and would never learn of it.
+    pub ignores_delete_horizons: bool,
 }
 
 /// A producer's last batch that is both durable and committed. It is kept, because it determines the next sequence
@@ -468,7 +468,9 @@ fn left_of_marker(
     Ok(match (marker, header.delete_horizon_ms()) {
         _ if header.record_count == 0 => Retained::None,
         (None | Some(MarkerUse::Needed(_)), _) => Retained::All,
-        (Some(MarkerUse::Over), Some(horizon_ms)) if horizon_ms <= now_ms && !rules.keeps_markers => {
+        (Some(MarkerUse::Over), Some(horizon_ms))
+            if horizon_ms <= now_ms && !rules.ignores_delete_horizons =>
+        {
             Retained::None
         }
         (Some(MarkerUse::Over), Some(_)) => Retained::All,
@@ -493,7 +495,8 @@ fn left_of_records(
         return Ok(Retained::All);
     }
     check_record_sizes(header, payload, rules.record_bytes_max).map_err(malformed)?;
-    let are_tombstones_over = header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= now_ms);
+    let are_tombstones_over = !rules.ignores_delete_horizons
+        && header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= now_ms);
     let records = PlainRecords::new(header, payload, DECOMPRESSED_BATCH_BYTES_MAX).map_err(malformed)?;
     let new_horizon_ms = now_ms.saturating_add(rules.delete_retention_ms);
     let retained = records.retain(new_horizon_ms, |record| {

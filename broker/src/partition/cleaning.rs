@@ -89,7 +89,7 @@ impl Partition {
             record_bytes_max: settings.decompressed_record_bytes_max,
             buffer_bytes: pace.buffer_bytes,
             secret: pace.secret,
-            keeps_markers: self.state().membership.is_under_replicated(),
+            ignores_delete_horizons: self.state().membership.is_under_replicated(),
         };
         // Only durable segments are compacted.
         self.flush_to(self.offsets().log_end, true).await?;

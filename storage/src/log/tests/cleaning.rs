@@ -102,7 +102,7 @@ fn rules(dice: &mut Dice, sabotage: Sabotage) -> CleaningRules {
         // The buffer holds at least one key.
         buffer_bytes: dice.below(300) as usize,
         secret: (1, 2),
-        keeps_markers: false,
+        ignores_delete_horizons: false,
     }
 }
 

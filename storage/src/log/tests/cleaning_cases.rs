@@ -23,7 +23,7 @@ pub(super) fn clean_stable(
     log: &mut Log,
     fs: &Fs,
     config: &LogConfig,
-    keeps_markers: bool,
+    ignores_delete_horizons: bool,
 ) -> io::Result<u64> {
     let found = log.cleanable(fs, CleaningLags { min_ms: 0, max_ms: i64::MAX }, 1000)?;
     let rules = CleaningRules {
@@ -33,7 +33,7 @@ pub(super) fn clean_stable(
         index_interval_bytes: config.index_interval_bytes,
         buffer_bytes: 1 << 20,
         secret: (1, 2),
-        keeps_markers,
+        ignores_delete_horizons,
     };
     let mut cleaning = log.begin_cleaning(fs, &found, rules, 1000)?;
     loop {
@@ -95,6 +95,26 @@ fn compaction_lags_count_from_the_append_time() {
             assert!(dirty(hour_ms, i64::MAX, 51 * hour_ms + 200).0, "{timestamp}");
             assert_eq!(dirty(0, hour_ms, 51 * hour_ms - 200), (true, 0), "{timestamp}");
             assert!(dirty(0, hour_ms, 51 * hour_ms + 200).1 > 0, "{timestamp}");
+        }
+    });
+}
+
+#[test]
+fn a_tombstone_stays_while_a_replica_is_out_of_sync() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        let mut tombstone = BatchBuilder::new(BatchOptions::default());
+        tombstone.append(1, Some(b"deleted"), None, &[]);
+        append(&mut log, fs, &tombstone.finish().to_bytes(), &config);
+        for is_out_of_sync in [true, true, true, false] {
+            append(&mut log, fs, &keyed("k", 0), &config);
+            log.roll(fs).expect("rolled");
+            log.flush(fs).expect("flushed");
+            log.set_high_watermark(log.log_end_offset());
+            clean_stable(&mut log, fs, &config, is_out_of_sync).expect("cleaned");
+            let first = log.offset_of_timestamp(fs, 0, usize::MAX).expect("read").expect("a record");
+            assert_eq!(first.offset == Offset(0), is_out_of_sync);
         }
     });
 }

@@ -89,9 +89,9 @@ impl Leader<'_> {
     }
 
     /// Cleans often enough to remove records and then their markers. Returns the number of remaining batches.
-    fn clean(&mut self, keeps_markers: bool) -> usize {
+    fn clean(&mut self, ignores_delete_horizons: bool) -> usize {
         for _ in 0..3 {
-            clean_stable(&mut self.log, self.fs, &self.config, keeps_markers).expect("cleaned");
+            clean_stable(&mut self.log, self.fs, &self.config, ignores_delete_horizons).expect("cleaned");
         }
         read_all(self.fs, &mut self.log).expect("read").len()
     }
