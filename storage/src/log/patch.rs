@@ -49,7 +49,7 @@ pub struct Patch {
     /// This log's aborted transactions among the damaged offsets.
     pub(super) aborted: Vec<AbortedTransaction>,
     /// Compaction has reached the damaged offsets.
-    pub(super) is_compacted: bool,
+    pub is_compacted: bool,
     /// The aborted transactions that only other copies list, because the index here was lost, or was rebuilt without the
     /// damaged batches.
     pub(super) adopted: BTreeMap<i64, AbortedTransaction>,

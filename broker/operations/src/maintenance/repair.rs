@@ -229,7 +229,8 @@ impl Repairer {
         for source in available {
             unasked = self.take_from(source, partition, &mut with_gaps, true).await.err().or(unasked);
         }
-        if with_gaps.is_exact() && !damage.is_missing() || self.logs.settings(partition, &image).compacted {
+        let is_compacted = patch.is_compacted || self.logs.settings(partition, &image).compacted;
+        if with_gaps.is_exact() && !damage.is_missing() || is_compacted {
             *patch = with_gaps;
         }
         if unasked.is_none() {
