@@ -212,9 +212,12 @@ impl LogDir {
             cleaned: OffsetCheckpoint::read(fs, &path.join(CLEANED)).map_err(io)?,
         };
         let is_missing = |(log, end): &(&(String, i32), &i64)| {
-            **end > checkpoints.log_starts.offsets.get(*log).copied().unwrap_or(0)
-                && !fs
-                    .exists(&path.join(format!("{}-{}", log.0, log.1)).join(crate::partition_metadata::NAME))
+            let start = checkpoints.log_starts.get(log, None);
+            let dir = path.join(format!("{}-{}", log.0, log.1));
+            // A power failure can empty the directory of a log that was never flushed.
+            let was_flushed = checkpoints.recovery_points.get(log, None) > start;
+            **end > start
+                && !fs.exists(&if was_flushed { dir.join(crate::partition_metadata::NAME) } else { dir })
         };
         let missing =
             checkpoints.high_watermarks.offsets.iter().filter(is_missing).map(|(log, _)| log.clone());
