@@ -130,8 +130,9 @@ fn rename(fs: &Fs, dir: &Dir, retired: &Partition, removal: Removal, unique: Uui
     if retired.place().log_dir != dir.files.path() {
         return Ok(Renamed::Elsewhere);
     }
-    // Background tasks may still hold the partition.
+    // Background tasks may still hold the partition. Its open files would keep their disk space.
     retired.place().access.revoke();
+    log.rest();
     let (topic, index) = (retired.topic.as_str(), retired.id.partition);
     if removal == Removal::SetAside && log.log_end_offset() > Offset::ZERO {
         // A log that cannot be closed still has records.
