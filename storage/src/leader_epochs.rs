@@ -9,22 +9,30 @@
 //! needs no extra sync. Recovery reads the epochs after the recovery point from the batches, or all epochs if the file
 //! was lost.
 //!
+//! Kafka's format has no room for a checksum, so the name of an empty file has it: `leader-epoch-checkpoint.<CRC>.crc`.
+//! A list that matches no such name counts as lost. While it is replaced, the old and the new name both exist. A list
+//! from Kafka or an earlier release has none, and gets one when it is first loaded.
+//!
 //! Invariant: epochs and start offsets ascend strictly.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use host::Fs;
+use host::{Fs, OpenMode};
 use protocol::batch::BatchHeader;
 
 use crate::checkpoint;
 use crate::segment::Segment;
 
+const FILE_NAME: &str = "leader-epoch-checkpoint";
+
 #[derive(Debug)]
 pub(crate) struct LeaderEpochs {
     path: PathBuf,
     entries: Vec<(i32, i64)>,
+    /// The checksums that have a file.
+    checksums: Vec<u32>,
     /// The file is out of date.
     dirty: bool,
     /// The base offset of the last batch for `assign_stored`.
@@ -43,22 +51,72 @@ pub(crate) fn has_listed_epoch(entries: &[(i32, i64)], header: &BatchHeader) -> 
 }
 
 impl LeaderEpochs {
-    pub(crate) fn load(fs: &Fs, path: &Path) -> io::Result<LeaderEpochs> {
+    /// `names` is the listing of the log's directory.
+    pub(crate) fn load(fs: &Fs, dir: &Path, names: &[String]) -> io::Result<LeaderEpochs> {
+        let path = dir.join(FILE_NAME);
         let parse =
             |words: &[&str]| Some((words.first()?.parse::<i32>().ok()?, words.get(1)?.parse::<i64>().ok()?));
         let mut entries: Vec<(i32, i64)> = Vec::new();
-        for entry in checkpoint::read(fs, path, parse)? {
+        for entry in checkpoint::read(fs, &path, parse)? {
             if entries.last().is_none_or(|(epoch, start)| *epoch < entry.0 && *start <= entry.1) {
                 entries.push(entry);
             }
         }
-        Ok(LeaderEpochs { path: path.to_owned(), entries, dirty: false, last_stored: None })
+        let checksum_in = |name: &String| {
+            u32::from_str_radix(name.strip_prefix(FILE_NAME)?.strip_prefix('.')?.strip_suffix(".crc")?, 16)
+                .ok()
+        };
+        let checksums = names.iter().filter_map(checksum_in).collect();
+        let mut epochs = LeaderEpochs { path, entries, checksums, dirty: false, last_stored: None };
+        if !epochs.entries.is_empty()
+            && !epochs.checksums.is_empty()
+            && !epochs.checksums.contains(&epochs.checksum())
+        {
+            tracing::warn!(file = %epochs.path.display(), "rebuilding leader epochs that do not match their checksum");
+            epochs.clear();
+        }
+        Ok(epochs)
+    }
+
+    fn checksum(&self) -> u32 {
+        self.entries.iter().fold(0, |crc, (epoch, start)| {
+            crc32c::crc32c_append(crc32c::crc32c_append(crc, &epoch.to_be_bytes()), &start.to_be_bytes())
+        })
+    }
+
+    fn checksum_path(&self, checksum: u32) -> PathBuf {
+        self.path.with_extension(format!("{checksum:08x}.crc"))
+    }
+
+    /// Creates the file for the checksum of the current entries, unless it exists.
+    fn add_checksum(&mut self, fs: &Fs) -> io::Result<()> {
+        let checksum = self.checksum();
+        if !self.checksums.contains(&checksum) {
+            fs.open(&self.checksum_path(checksum), OpenMode::Create)?;
+            self.checksums.push(checksum);
+        }
+        Ok(())
+    }
+
+    fn remove_former_checksums(&mut self, fs: &Fs) -> io::Result<()> {
+        let current = self.checksum();
+        for former in std::mem::replace(&mut self.checksums, vec![current]) {
+            let path = self.checksum_path(former);
+            if former != current && fs.exists(&path) {
+                fs.remove_file(&path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Rebuilds the epochs below `end` from the batches if there are none, because the file was lost or damaged.
+    /// Otherwise it gives them a checksum, if they lack one.
     pub(crate) fn find_lost(&mut self, fs: &Fs, segments: &mut [Segment], end: i64) -> io::Result<()> {
         if !self.entries.is_empty() {
-            return Ok(());
+            // A full disk must not prevent the start.
+            return self
+                .add_checksum(fs)
+                .or_else(|error| if host::is_transient(&error) { Ok(()) } else { Err(error) });
         }
         for segment in segments.iter_mut().take_while(|segment| segment.base_offset < end) {
             segment.scan(fs, segment.base_offset, |located| {
@@ -77,7 +135,9 @@ impl LeaderEpochs {
         if self.dirty {
             let lines: Vec<String> =
                 self.entries.iter().map(|(epoch, start)| format!("{epoch} {start}")).collect();
+            self.add_checksum(fs)?;
             checkpoint::write(fs, &self.path, &lines)?;
+            self.remove_former_checksums(fs)?;
             self.dirty = false;
         }
         Ok(())

@@ -12,6 +12,7 @@
 
 mod replace;
 mod search;
+mod timestamps;
 
 use std::io;
 use std::ops::Range;
@@ -24,7 +25,6 @@ use protocol::batch::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 
 pub(crate) use self::replace::Replacement;
 pub(crate) use self::search::Found;
-use crate::checker::Step;
 use crate::damage::Damage;
 use crate::deletion::segments::{self, Fate};
 use crate::offset_index::OffsetIndex;
@@ -312,40 +312,6 @@ impl Segment {
     /// The modification time of the file. It gives the age of records without timestamps.
     pub(crate) fn modified_ms(&mut self, fs: &Fs) -> io::Result<i64> {
         self.log_file(fs)?.modified_ms()
-    }
-
-    /// Loads the segment's timestamps from the time index and the batches after its last entry.
-    pub(crate) fn load_timestamps(&mut self, fs: &Fs) -> io::Result<()> {
-        if self.timestamps_known {
-            return Ok(());
-        }
-        self.time_index.check(fs)?;
-        self.offset_index.check(fs, self.size_bytes)?;
-        // The entry is only a hint, because a power failure may have left it partly written.
-        let mut max: Option<(i64, i64)> = None;
-        let hint = self.time_index.last();
-        let from = hint.map_or(self.base_offset, |(_, offset)| offset);
-        let first = self.batch_at(fs, 0)?.map(|l| l.header.max_timestamp);
-        self.scan(fs, from, |located| {
-            max = later(max, &located.header);
-            true
-        })?;
-        if hint.map(|(indexed, _)| indexed) != max.map(|(found, _)| found) {
-            // A damaged timestamp must not decide about retention.
-            max = None;
-            let start = self.anchor(fs, from)?;
-            self.walk(fs, start, |step| {
-                if let Step::Batch(located) = step {
-                    max = later(max, &located.header);
-                }
-                true
-            })?;
-        }
-        if hint.is_some_and(|(_, offset)| self.damage_at(offset).is_some()) {
-            max = max.max(hint);
-        }
-        (self.max_timestamp, self.first_timestamp, self.timestamps_known) = (max, first, true);
-        Ok(())
     }
 
     /// Resets the in-memory state to `position` at the start of a recovery.

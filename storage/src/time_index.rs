@@ -5,6 +5,8 @@
 //! No record up to and including an entry's offset has a larger timestamp than the entry. The last entry of a closed
 //! segment holds its largest timestamp.
 //!
+//! The file has no checksum. An entry counts only if its batch confirms it (`segment/timestamps.rs`).
+//!
 //! Invariant: entries ascend strictly by timestamp, and do not descend by offset.
 
 use std::io;
@@ -47,15 +49,19 @@ impl TimeIndex {
         self.entries.push(fs, &entry)
     }
 
-    /// The offset of the last entry below `timestamp`. All earlier records have smaller timestamps than `timestamp`.
-    pub(crate) fn lookup(&mut self, fs: &Fs, timestamp: i64) -> io::Result<i64> {
+    /// The last entry below `timestamp`. All earlier records have smaller timestamps than `timestamp`.
+    pub(crate) fn lookup(&mut self, fs: &Fs, timestamp: i64) -> io::Result<Option<(i64, i64)>> {
         let (before, _) = self.entries.search(fs, |entry| Entry::decode(entry).0 < timestamp)?;
-        Ok(self.base_offset + before.map_or(0, |entry| i64::from(Entry::decode(&entry).1)))
+        Ok(before.map(|entry| self.absolute(Entry::decode(&entry))))
     }
 
     /// The largest timestamp of the index, and its offset. Call `check` first.
     pub(crate) fn last(&self) -> Option<(i64, i64)> {
-        self.last.map(|(t, o)| (t, self.base_offset + i64::from(o)))
+        self.last.map(|entry| self.absolute(entry))
+    }
+
+    fn absolute(&self, (timestamp, relative): Entry) -> (i64, i64) {
+        (timestamp, self.base_offset + i64::from(relative))
     }
 
     /// Keeps the leading entries that are in ascending order and before `offset`.

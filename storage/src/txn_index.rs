@@ -5,7 +5,8 @@
 //! A fetch response for a read_committed consumer lists the aborted transactions that overlap the fetched range.
 //!
 //! A `.txncrc` file has the length and the checksum of the entries that were flushed. If the index does not begin with
-//! them, opening the log rebuilds it from the batches. So a stale or damaged `.txncrc` only costs time.
+//! them, opening the log rebuilds it from the batches. So a stale or damaged `.txncrc` only costs time. While the log
+//! is open, each page that a search reads is compared with a checksum in memory.
 //!
 //! Invariant: entries are ordered by last offset, which is in this segment. The first offset may be in an earlier one.
 
@@ -20,8 +21,8 @@ use host::{File, Fs, OpenMode};
 use crate::segment::file_name;
 
 const ENTRY_BYTES: usize = 34;
-/// The number of entries that a search reads at a time.
-const PAGE_ENTRIES: u64 = 120;
+/// What a search reads at a time.
+const PAGE_BYTES: usize = 120 * ENTRY_BYTES;
 
 /// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,13 +64,20 @@ pub(crate) struct TxnIndex {
     base_offset: i64,
     /// Avoids a disk access for nearly every segment.
     exists: bool,
-    /// No marker has a higher offset. Avoids a disk access for consumers that have passed the last abort.
-    last_offset_max: i64,
     dirty: bool,
     /// The file is unchanged until it is fully rebuilt, because a partial one would be trusted after another crash.
     damaged: bool,
-    /// Of the whole file, if it is known.
-    checksum: Option<Checksum>,
+    /// Of the whole file.
+    checksum: Checksum,
+    pages: Vec<Page>,
+}
+
+/// Up to `PAGE_BYTES` of the file.
+#[derive(Clone, Copy, Debug, Default)]
+struct Page {
+    /// The marker of its last entry.
+    last_offset: i64,
+    checksum: Checksum,
 }
 
 /// The content of a `.txncrc` file.
@@ -103,10 +111,37 @@ impl Checksum {
 }
 
 impl TxnIndex {
+    /// An existing file counts as empty until `load` or `find_damage`.
     pub(crate) fn new(dir: &Arc<Path>, base_offset: i64, exists: bool) -> TxnIndex {
-        let last_offset_max = if exists { i64::MAX } else { -1 };
-        let (dir, checksum) = (Arc::clone(dir), (!exists).then(Checksum::default));
-        TxnIndex { dir, base_offset, exists, last_offset_max, dirty: false, damaged: false, checksum }
+        TxnIndex {
+            dir: Arc::clone(dir),
+            base_offset,
+            exists,
+            dirty: false,
+            damaged: false,
+            checksum: Checksum::default(),
+            pages: Vec::new(),
+        }
+    }
+
+    /// Computes the checksums of the file, and returns its content.
+    pub(crate) fn load(&mut self, fs: &Fs) -> io::Result<Vec<u8>> {
+        let bytes = if self.exists { fs.read_to_end(&self.path())? } else { Vec::new() };
+        self.remember_all(&bytes);
+        Ok(bytes)
+    }
+
+    fn remember_all(&mut self, entries: &[u8]) {
+        self.checksum = Checksum::default();
+        self.pages.clear();
+        entries.chunks_exact(ENTRY_BYTES).for_each(|entry| self.remember(entry));
+    }
+
+    fn remember(&mut self, entry: &[u8]) {
+        let page = self.pages.pop_if(|page| (page.checksum.length as usize) < PAGE_BYTES).unwrap_or_default();
+        let last_offset = AbortedTransaction::from_bytes(entry).last_offset;
+        self.pages.push(Page { last_offset, checksum: page.checksum.append(entry) });
+        self.checksum = self.checksum.append(entry);
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -117,21 +152,18 @@ impl TxnIndex {
         self.dir.join(file_name(self.base_offset, "txncrc"))
     }
 
-    fn write_checksum(&mut self, fs: &Fs) -> io::Result<File> {
-        let checksum = match self.checksum {
-            Some(checksum) => checksum,
-            None => Checksum::default().append(&fs.read_to_end(&self.path())?),
-        };
-        self.checksum.insert(checksum).write(fs, &self.checksum_path())
+    fn write_checksum(&self, fs: &Fs) -> io::Result<File> {
+        self.checksum.write(fs, &self.checksum_path())
     }
 
     pub(crate) fn exists(&self) -> bool {
         self.exists
     }
 
-    /// Whether another program has removed the file.
-    pub(crate) fn is_removed(&self, fs: &Fs) -> bool {
-        self.exists && !fs.exists(&self.path())
+    /// Whether the file has disappeared or changed while the log was open.
+    pub(crate) fn is_lost(&self, fs: &Fs) -> io::Result<bool> {
+        let path = self.path();
+        Ok(self.exists && !(fs.exists(&path) && self.checksum.is_start_of(&fs.read_to_end(&path)?)))
     }
 
     pub(crate) fn entries(&self, fs: &Fs) -> io::Result<Vec<AbortedTransaction>> {
@@ -144,10 +176,12 @@ impl TxnIndex {
 
     /// Whether a transaction may have been aborted at or after `offset`.
     pub(crate) fn reaches(&self, offset: i64) -> bool {
-        self.exists && !self.damaged && self.last_offset_max >= offset
+        !self.damaged && self.pages.last().is_some_and(|page| page.last_offset >= offset)
     }
 
     /// Adds the transactions that overlap `offsets` to `found`. Returns true if later segments have none.
+    ///
+    /// Like a removed file, a changed one fails with `NotFound` until `Log::restore_txn_indexes` has rebuilt it.
     pub(crate) fn search(
         &self,
         fs: &Fs,
@@ -158,21 +192,20 @@ impl TxnIndex {
             return Ok(false);
         }
         let file = fs.open(&self.path(), OpenMode::Read)?;
-        let count = file.len()? / ENTRY_BYTES as u64;
-        let mut page = [0; PAGE_ENTRIES as usize * ENTRY_BYTES];
-        let (mut low, mut high) = (0, count);
-        while high - low > PAGE_ENTRIES {
-            let middle = low + (high - low) / 2;
-            file.read_exact_at(&mut page[..ENTRY_BYTES], middle * ENTRY_BYTES as u64)?;
-            if AbortedTransaction::from_bytes(&page).last_offset < offsets.start {
-                low = middle + 1;
-            } else {
-                high = middle;
+        let first = self.pages.partition_point(|page| page.last_offset < offsets.start);
+        let mut buffer = [0; PAGE_BYTES];
+        for (number, Page { checksum, .. }) in self.pages.iter().enumerate().skip(first) {
+            let page = &mut buffer[..checksum.length as usize];
+            match file.read_exact_at(page, (number * PAGE_BYTES) as u64) {
+                Ok(()) if checksum.is_start_of(page) => {}
+                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+                _ => {
+                    return Err(io::Error::new(
+                        io::ErrorKind::NotFound,
+                        format!("{} is damaged", self.path().display()),
+                    ));
+                }
             }
-        }
-        for first in (low..count).step_by(PAGE_ENTRIES as usize) {
-            let page = &mut page[..(count - first).min(PAGE_ENTRIES) as usize * ENTRY_BYTES];
-            file.read_exact_at(page, first * ENTRY_BYTES as u64)?;
             for aborted in page.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes) {
                 if aborted.last_offset >= offsets.start && aborted.first_offset < offsets.end {
                     found.push(aborted);
@@ -188,16 +221,12 @@ impl TxnIndex {
 
     /// Returns true if the file was created, so that the directory must be synced too.
     pub(crate) fn append(&mut self, fs: &Fs, aborted: AbortedTransaction) -> io::Result<bool> {
-        self.last_offset_max = self.last_offset_max.max(aborted.last_offset);
-        let file =
-            match fs.open(&self.path(), if self.exists { OpenMode::ReadWrite } else { OpenMode::Create }) {
-                // A new file would hide the loss. The next reader causes a rebuild, which includes this transaction.
-                Err(error) if self.exists && error.kind() == io::ErrorKind::NotFound => return Ok(false),
-                opened => opened?,
-            };
-        let end = file.len()? / ENTRY_BYTES as u64 * ENTRY_BYTES as u64;
-        file.write_all_at(&aborted.to_bytes(), end)?;
-        self.checksum = self.checksum.map(|checksum| checksum.append(&aborted.to_bytes()));
+        match fs.open(&self.path(), if self.exists { OpenMode::ReadWrite } else { OpenMode::Create }) {
+            // A new file would hide the loss. The next reader causes a rebuild, which includes this transaction.
+            Err(error) if self.exists && error.kind() == io::ErrorKind::NotFound => {}
+            opened => opened?.write_all_at(&aborted.to_bytes(), self.checksum.length.into())?,
+        }
+        self.remember(&aborted.to_bytes());
         self.dirty = true;
         Ok(!std::mem::replace(&mut self.exists, true))
     }
@@ -209,7 +238,8 @@ impl TxnIndex {
         }
         let keep = self.count_valid(&self.entries(fs)?, offset);
         fs.open(&self.path(), OpenMode::ReadWrite)?.set_len((keep * ENTRY_BYTES) as u64)?;
-        (self.dirty, self.checksum) = (true, None);
+        self.dirty = true;
+        self.load(fs)?;
         self.write_checksum(fs).map(drop)
     }
 
@@ -231,15 +261,15 @@ impl TxnIndex {
         if !self.exists && !has_checksum {
             return Ok(false);
         }
-        let bytes = if self.exists { fs.read_to_end(&self.path())? } else { Vec::new() };
+        let bytes = self.load(fs)?;
         let stored = if has_checksum { Checksum::read(fs, &self.checksum_path())? } else { None };
         let entries: Vec<_> = bytes.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes).collect();
-        self.last_offset_max = entries.last().map_or(-1, |last| last.last_offset);
         let valid_bytes = self.count_valid(&entries, i64::MAX) * ENTRY_BYTES;
-        self.damaged = valid_bytes == 0
+        // A truncation can leave an empty file.
+        self.damaged = !self.exists
+            || valid_bytes == 0 && stored.is_none()
             || valid_bytes != bytes.len()
             || stored.is_some_and(|stored| !stored.is_start_of(&bytes));
-        self.checksum = Some(Checksum::default().append(&bytes));
         if stored.is_none() && !self.damaged {
             self.write_checksum(fs)?;
         }
@@ -256,7 +286,7 @@ impl TxnIndex {
     /// Durably replaces a damaged index with a complete one.
     pub(crate) fn replace(&mut self, fs: &Fs, aborted: &[AbortedTransaction]) -> io::Result<()> {
         let entries: Vec<u8> = aborted.iter().flat_map(|aborted| aborted.to_bytes()).collect();
-        self.checksum = Some(Checksum::default().append(&entries));
+        self.remember_all(&entries);
         if aborted.is_empty() {
             let paths = [self.path(), self.checksum_path()];
             paths.iter().filter(|path| fs.exists(path)).try_for_each(|path| fs.remove_file(path))?;
@@ -264,7 +294,6 @@ impl TxnIndex {
             fs.atomic_write(&self.path(), &entries)?;
             self.write_checksum(fs)?.sync()?;
         }
-        self.last_offset_max = aborted.last().map_or(-1, |last| last.last_offset);
         (self.exists, self.dirty, self.damaged) = (!aborted.is_empty(), false, false);
         Ok(())
     }
@@ -314,7 +343,7 @@ impl TxnIndex {
 
     /// The file and its new checksum, if they are not known to be durable. An older checksum would not cover all entries.
     pub(crate) fn unsynced(&mut self, fs: &Fs) -> io::Result<Vec<File>> {
-        if !self.dirty || self.is_removed(fs) {
+        if !self.dirty || !fs.exists(&self.path()) {
             return Ok(Vec::new());
         }
         Ok(vec![fs.open(&self.path(), OpenMode::ReadWrite)?, self.write_checksum(fs)?])

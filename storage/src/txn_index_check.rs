@@ -1,5 +1,5 @@
-//! Compares the index of aborted transactions with the markers of its segment. The index has no checksum, and a wrong
-//! entry shows aborted records to consumers or hides committed ones.
+//! Compares the index of aborted transactions with the markers of its segment. Kafka and early releases wrote no checksum,
+//! so an index can be older than its checksum. A wrong entry shows aborted records to consumers or hides committed ones.
 //!
 //! The comparison collects the transactional batches from consecutive checks, so it needs no reads of its own.
 

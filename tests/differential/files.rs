@@ -15,8 +15,9 @@ pub fn partition(data: &Path, partition: &str, ids: &mut Ids) -> Json {
     paths.sort();
     for path in paths {
         let name = path.file_name().expect("files have names").to_string_lossy().into_owned();
-        // Weir's own: when records came in whose producers have wrong clocks, the topic id of an unflushed log, and a landmark.
-        if name == "append-times" || name.ends_with(".topic-id") || name.ends_with(".compacted") {
+        // Weir's own: when records came in whose producers have wrong clocks, the topic id of an unflushed log, a landmark
+        // and a checksum.
+        if ["append-times", ".topic-id", ".compacted", ".crc"].iter().any(|own| name.ends_with(own)) {
             continue;
         }
         let bytes = Bytes::from(std::fs::read(&path).unwrap_or_default());

@@ -28,7 +28,7 @@ const _: () = assert!(NEARLY_FULL_SHARE * 5 / 4 < bounds::LOG_DIR_RESERVE_SHARE)
 /// Enough for 2,500 logs to start a segment at the same time.
 const RESERVE_INODES_MAX: u64 = 10_000;
 /// The files that closing or recovering one log can create.
-const CLOSING_INODES: u64 = 6;
+const CLOSING_INODES: u64 = 7;
 /// The highest assumed rate of new files. It determines the time of the next check.
 const INODES_PER_MS_MAX: u64 = 100;
 

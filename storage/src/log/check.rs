@@ -337,7 +337,7 @@ impl Log {
     /// When reading or writing fails.
     pub fn correct_txn_index(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<PathBuf>> {
         let at = self.segment_of(offset.max(self.local_log_start_offset));
-        if self.segments[at].txn_index.is_removed(fs) {
+        if self.segments[at].txn_index.is_lost(fs)? {
             return self.restore_txn_indexes(fs).map(|()| Some(self.segments[at].txn_index.path()));
         }
         let version = self.version();

@@ -231,6 +231,7 @@ impl Log {
             for name in existing {
                 fs.rename(&log.dir.join(format!("{name}{SWAP}")), &log.dir.join(name))?;
             }
+            log.segments[first].txn_index.load(fs).map_err(host::lasting)?;
             log.names_changed += 1;
             log.store_txn_index_count(fs);
             Ok(true)

@@ -1,4 +1,5 @@
-//! Rebuilds the indexes of aborted transactions that have disappeared with their checksums, or while the log was open.
+//! Rebuilds the indexes of aborted transactions that have disappeared with their checksums, or have disappeared or
+//! changed while the log was open.
 //!
 //! Most segments have no such index, so only their number in a landmark shows that one is gone.
 
@@ -23,13 +24,13 @@ impl Log {
 
     pub(super) fn check_txn_index_count(&mut self, fs: &Fs) -> io::Result<()> {
         if self.txn_index_count() < self.landmarks.get(Landmark::Aborts) {
-            self.rebuild_txn_indexes(fs, |segment| !segment.txn_index.exists())?;
+            self.rebuild_txn_indexes(fs, |segment| Ok(!segment.txn_index.exists()))?;
         }
         self.store_txn_index_count(fs);
         Ok(())
     }
 
-    /// Rebuilds the indexes whose files were removed while the log was open.
+    /// Rebuilds the indexes whose files were removed or changed while the log was open.
     ///
     /// # Errors
     /// When reading or writing fails, or the directory is gone too.
@@ -38,14 +39,18 @@ impl Log {
         if !fs.exists(&self.dir) {
             return Err(io::Error::other(format!("the directory {} is gone", self.dir.display())));
         }
-        self.rebuild_txn_indexes(fs, |segment| segment.txn_index.is_removed(fs))
+        self.rebuild_txn_indexes(fs, |segment| segment.txn_index.is_lost(fs))
     }
 
-    fn rebuild_txn_indexes(&mut self, fs: &Fs, is_lost: impl Fn(&Segment) -> bool) -> io::Result<()> {
+    fn rebuild_txn_indexes(
+        &mut self,
+        fs: &Fs,
+        is_lost: impl Fn(&Segment) -> io::Result<bool>,
+    ) -> io::Result<()> {
         let mut carried = None;
         for at in 0..self.segments.len() {
             let before = carried.take();
-            if !is_lost(&self.segments[at]) {
+            if !is_lost(&self.segments[at])? {
                 continue;
             }
             let mut producers = before.map_or_else(|| self.producers_before(fs, at), Ok)?;

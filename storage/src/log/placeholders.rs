@@ -62,7 +62,7 @@ impl Log {
     /// # Errors
     /// When reading or writing fails.
     pub fn note_missing(&mut self, fs: &Fs, offsets: Range<i64>) -> io::Result<bool> {
-        self.check_failed()?;
+        self.restore_txn_indexes(fs)?;
         let mut is_noted = false;
         let closed = self.segments.len() - 1;
         for at in (self.segment_of(offsets.start)..closed.min(self.segment_of(offsets.end - 1) + 1)).rev() {

@@ -267,7 +267,7 @@ fn believed(fs: &Fs, segment: &mut Segment, from: i64) -> io::Result<(u64, i64)>
         && let Some(located) = segment.batch_at(fs, position)?
         && located.header.last_offset().0 == offset
     {
-        segment.time_index.keep_valid(fs, offset + 1)?;
+        segment.time_index.keep_valid(fs, located.header.base_offset.0)?;
         return Ok((position, located.header.base_offset.0));
     }
     segment.offset_index.clear(fs)?;

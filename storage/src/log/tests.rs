@@ -8,6 +8,7 @@ mod damaged_batches;
 mod damaged_epochs;
 mod damaged_files;
 mod damaged_transactions;
+mod derived_files;
 mod golden;
 mod lost_files;
 mod model;

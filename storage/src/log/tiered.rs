@@ -445,6 +445,7 @@ impl Log {
             Segment::new(&self.dir, base_offset, Existing::of(base_offset, |name| names.contains(name)));
         (segment.size_bytes, segment.end_offset) = (prepared.size_bytes, self.segments[0].base_offset);
         segment.mark_durable(prepared.size_bytes);
+        segment.txn_index.load(fs)?;
         self.segments.insert(0, segment);
         self.local_log_start_offset = base_offset.max(self.log_start_offset);
         self.set_tiered(fs, self.has_remote_records())

@@ -104,6 +104,7 @@ impl Log {
                 .continue_after(fs, RemotePart { offsets, leader_epochs, producers: Default::default() });
         }
         self.guarded(|log| {
+            log.restore_txn_indexes(fs)?;
             let fate = log.fate_from(fs, end.0, authority)?;
             log.begin_cut(fs, end.0)?;
             log.cut(fs, end.0, &fate).map_err(lasting)

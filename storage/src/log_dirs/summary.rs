@@ -51,7 +51,7 @@ impl LogSummary {
             topic_id,
             start_offset: segments.first().map_or(0, |(base, _)| *base),
             end_offset: segments.last().map_or(0, |(base, _)| *base),
-            last_epoch: LeaderEpochs::load(fs, &dir.join("leader-epoch-checkpoint"))?.latest().unwrap_or(-1),
+            last_epoch: LeaderEpochs::load(fs, dir, &fs.list(dir)?)?.latest().unwrap_or(-1),
             size_bytes: segments.iter().map(|(_, size)| size).sum(),
             modified_ms: -1,
             is_tiered: fs.exists(&dir.join(TIERED_MARK)),

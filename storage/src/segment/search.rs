@@ -233,8 +233,7 @@ impl Segment {
         timestamp: i64,
         from: i64,
     ) -> io::Result<Option<Located>> {
-        self.time_index.check(fs)?;
-        let start = self.time_index.lookup(fs, timestamp)?.max(from);
+        let start = self.offset_before_time(fs, timestamp)?.max(from);
         let (mut found, mut first_position) = (None, None);
         self.scan(fs, start, |batch| {
             let header = &batch.header;

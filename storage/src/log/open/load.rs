@@ -50,7 +50,7 @@ impl Found {
         }
         let mut segments = load_segments(fs, dir, &names)?;
         let (mut unflushed, landmarks) = (Unflushed::of(&names), Landmarks::load(fs, dir, &names)?);
-        let leader_epochs = LeaderEpochs::load(fs, &dir.join("leader-epoch-checkpoint"))?;
+        let leader_epochs = LeaderEpochs::load(fs, dir, &names)?;
         // Kafka and earlier releases change a log without its landmarks.
         let landmark = |kind| if files.is_foreign { 0 } else { landmarks.get(kind) };
         let start = files.log_start_offset.max(landmark(Landmark::LogStart));

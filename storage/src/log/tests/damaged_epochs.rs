@@ -16,9 +16,14 @@ fn flipped(fs: &Fs, number: i64, bits: u8) {
     change(fs, "t-0", (number, 15, 1), |old| old ^ bits);
 }
 
+/// Writes a list without a checksum, as Kafka and earlier releases do.
 fn store_list(fs: &Fs, entries: &[(i32, i64)]) {
+    let dir = files_of("t-0", true).dir;
+    for name in fs.list(&dir).expect("listed").iter().filter(|name| name.ends_with(".crc")) {
+        fs.remove_file(&dir.join(name)).expect("removed");
+    }
     let lines: Vec<String> = entries.iter().map(|(epoch, start)| format!("{epoch} {start}")).collect();
-    let path = files_of("t-0", true).dir.join("leader-epoch-checkpoint");
+    let path = dir.join("leader-epoch-checkpoint");
     crate::checkpoint::write(fs, &path, &lines).expect("written");
 }
 

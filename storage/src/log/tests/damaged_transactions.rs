@@ -5,7 +5,7 @@ use super::repairs::{apply, patch};
 use super::*;
 
 /// Writes transactions of one record each. They commit, abort, commit and abort, so the markers have odd offsets.
-fn write_transactions(fs: &Fs) -> Log {
+pub(super) fn write_transactions(fs: &Fs) -> Log {
     let (files, config) = (LogFiles { recovery_point: 0, ..files_of("a-0", false) }, LogConfig::default());
     let mut log = Log::open(fs, &files, &config, 0).expect("it opens");
     for (sequence, is_commit) in (0..).zip([true, false, true, false]) {
@@ -27,7 +27,7 @@ fn write_transactions(fs: &Fs) -> Log {
     log
 }
 
-fn aborted(fs: &Fs, log: &Log) -> Vec<(i64, i64, i64)> {
+pub(super) fn aborted(fs: &Fs, log: &Log) -> Vec<(i64, i64, i64)> {
     let all = log.aborted_transactions(fs, Offset(0), Offset(8)).expect("read");
     all.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset)).collect()
 }
@@ -70,6 +70,8 @@ fn a_scrub_corrects_each_field_of_the_index_of_aborted_transactions() {
             let mut bytes = fs.read_to_end(&path).expect("read");
             bytes[position] ^= mask;
             fs.atomic_write(&path, &bytes).expect("written");
+            // The damage is older than the checksum.
+            log.segments[0].txn_index.load(fs).expect("read");
             assert!(correct(&mut log) && !correct(&mut log), "{position}");
             assert_eq!(aborted(fs, &log), [(9, 2, 3), (9, 6, 7)], "{position}");
         });

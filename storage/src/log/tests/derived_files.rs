@@ -1,0 +1,76 @@
+//! Changes each bit of the files that are derived from the batches. No result may change.
+
+use super::damaged_batches::{config, files_of, reopen, scrub, write_log};
+use super::damaged_transactions::{aborted, write_transactions};
+use super::*;
+
+fn with_each_bit_flipped(fs: &Fs, path: &Path, mut check: impl FnMut(usize)) {
+    let intact = fs.read_to_end(path).expect("read");
+    assert!(!intact.is_empty());
+    for bit in 0..intact.len() * 8 {
+        let mut bytes = intact.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        fs.atomic_write(path, &bytes).expect("written");
+        check(bit);
+    }
+}
+
+#[test]
+fn damaged_leader_epochs_are_rebuilt() {
+    on_disk(|fs| {
+        write_log(fs, "t-0");
+        let expected = reopen(fs, "t-0", true).leader_epochs().to_vec();
+        with_each_bit_flipped(fs, Path::new("/d/t-0/leader-epoch-checkpoint"), |bit| {
+            let mut log = reopen(fs, "t-0", bit % 2 == 0);
+            assert_eq!(log.leader_epochs(), expected, "bit {bit}");
+            assert_eq!(scrub(fs, &mut log), [], "bit {bit}");
+        });
+    });
+}
+
+#[test]
+fn a_damaged_time_index_neither_expires_nor_skips_a_record() {
+    on_disk(|fs| {
+        let mut log = open(fs, false, &config());
+        // The segment ends with late records.
+        let timestamps = (0..8).map(|number| 50_000 + number * 10).chain([1000; 6]);
+        for timestamp in timestamps {
+            append(&mut log, fs, &batch(100, 2, timestamp), &config());
+        }
+        log.roll(fs).expect("rolled");
+        log.close(fs).expect("closed");
+        with_each_bit_flipped(fs, Path::new("/d/t-0/00000000000000000000.timeindex"), |bit| {
+            let mut log = open(fs, true, &config());
+            log.set_high_watermark(log.log_end_offset());
+            let retention = Retention { age_ms_max: Some(10_000), size_bytes_max: None };
+            assert_eq!(log.delete_unless_held(fs, retention, None, 60_070).expect("read"), 0, "bit {bit}");
+            for number in 0..8 {
+                let found = log.offset_of_timestamp(fs, 50_000 + number * 10, usize::MAX).expect("read");
+                assert_eq!(found.map(|found| found.offset.0), Some(2 * number), "bit {bit}");
+            }
+        });
+    });
+}
+
+#[test]
+fn an_open_log_never_uses_a_damaged_transaction_index() {
+    on_disk(|fs| {
+        let mut log = write_transactions(fs);
+        with_each_bit_flipped(fs, &log.segments[0].txn_index.path(), |bit| {
+            assert!(log.aborted_transactions(fs, Offset(0), Offset(8)).is_err(), "bit {bit}");
+            log.restore_txn_indexes(fs).expect("rebuilt");
+            assert_eq!(aborted(fs, &log), [(9, 2, 3), (9, 6, 7)], "bit {bit}");
+        });
+    });
+}
+
+#[test]
+fn a_transaction_index_that_a_truncation_has_emptied_is_not_damaged() {
+    on_disk(|fs| {
+        let mut log = write_transactions(fs);
+        log.truncate_to(fs, Offset(2), Authority::Operator).expect("truncated");
+        log.close(fs).expect("closed");
+        let mut index = crate::txn_index::TxnIndex::new(&files_of("a-0", true).dir.into(), 0, true);
+        assert!(!index.find_damage(fs, true).expect("read"));
+    });
+}
