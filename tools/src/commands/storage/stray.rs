@@ -67,7 +67,7 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
         }
         StrayCommand::Discard { names, topic, execute, .. } => {
             let strays = match &topic {
-                Some(topic) => found.strays.iter().filter(|it| it.log.topic == **topic).cloned().collect(),
+                Some(topic) => found.of_topic(topic),
                 None => found.named(&names)?,
             };
             let mut output = discard(client, &found, &strays, execute).await;
@@ -75,6 +75,12 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
             Ok(output)
         }
     }
+}
+
+/// The name of a stray log has only the start of a long topic name. It then fills a file name.
+fn is_of_topic(log: &StrayLog, topic: &str) -> bool {
+    const FILE_NAME_BYTES_MAX: usize = 255;
+    log.topic == *topic || log.name.len() == FILE_NAME_BYTES_MAX && topic.starts_with(log.topic.as_str())
 }
 
 impl Found {
@@ -116,6 +122,17 @@ impl Found {
             self.strays.push(Stray { broker, log });
         }
         Ok(())
+    }
+
+    fn of_topic(&self, topic: &str) -> Vec<Stray> {
+        // Two long names may begin alike.
+        let is_of_other =
+            |log: &StrayLog| self.topic_ids.iter().any(|(name, id)| *id == log.topic_id && *name != *topic);
+        self.strays
+            .iter()
+            .filter(|it| is_of_topic(&it.log, topic) && !is_of_other(&it.log))
+            .cloned()
+            .collect()
     }
 
     /// A name may also be the path of the directory.
@@ -200,4 +217,25 @@ async fn discard(client: &Client, found: &Found, strays: &[Stray], execute: bool
     output.note(format!("Deleted {} stray log(s) with {}.", deleted.len(), size(&deleted)));
     failures.into_iter().for_each(|why| output.failure(why));
     output
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_topic_name_selects_its_shortened_strays_and_no_others() {
+        let stray = |broker, length, id| {
+            let topic = "t".repeat(length);
+            let name = Str::from(format!("{topic}-0.{:032x}-stray", 0));
+            Stray {
+                broker,
+                log: StrayLog { name, topic: topic.into(), topic_id: Uuid(id), ..Default::default() },
+            }
+        };
+        let strays = vec![stray(1, 214, 1), stray(2, 213, 2), stray(3, 214, 3)];
+        let found = Found { strays, gaps: Vec::new(), topic_ids: [("t".repeat(248).into(), Uuid(3))].into() };
+        let brokers: Vec<i32> = found.of_topic(&"t".repeat(249)).iter().map(|it| it.broker).collect();
+        assert_eq!(brokers, [1]);
+    }
 }
