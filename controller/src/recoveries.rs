@@ -23,6 +23,8 @@ pub(crate) struct Reports {
     pub(crate) recoveries: Recoveries,
     /// Since when a partition lacks only reports.
     waiting_since: BTreeMap<PartitionId, Instant>,
+    /// Since when partitions wait for a broker that was in sync.
+    blocked_since: Option<Instant>,
     warned_at: Option<Instant>,
 }
 
@@ -60,6 +62,20 @@ impl Reports {
         due
     }
 
+    /// The partitions whose recovery cannot begin, because the brokers that were in sync are still away.
+    fn blocked(&mut self, image: &Image, now: Instant) -> Vec<RecoveryOutcome> {
+        let since = self.blocked_since.unwrap_or(now);
+        let waiting = |(id, recovery): (&PartitionId, &Recovery)| {
+            let partition = leaderless(image, *id, recovery.leader_epoch)?;
+            let candidates = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr);
+            let brokers: Vec<i32> = candidates.copied().filter(|id| !image.cluster.is_active(*id)).collect();
+            (!brokers.is_empty()).then_some(RecoveryOutcome::Waiting { brokers, waited: now - since })
+        };
+        let blocked: Vec<RecoveryOutcome> = self.recoveries.iter().filter_map(waiting).collect();
+        self.blocked_since = (!blocked.is_empty()).then_some(since);
+        blocked
+    }
+
     fn may_warn(&mut self, now: Instant) -> bool {
         let may_warn = self.warned_at.is_none_or(|at| now >= at + WARNING_INTERVAL);
         if may_warn {
@@ -78,19 +94,20 @@ fn leaderless(image: &Image, id: PartitionId, leader_epoch: i32) -> Option<&Part
 pub(crate) async fn report(node: &Node, (broker, broker_epoch): (i32, i64), logs: Vec<ReplicaLog>) {
     let image = node.publisher.committed().image;
     let now = node.host.clock().now();
-    let due = {
+    let (due, mut outcomes) = {
         let mut reports = node.log_reports.lock();
         reports.replace(&image, (broker, broker_epoch), logs);
-        reports.due(&image, broker, now)
+        (reports.due(&image, broker, now), reports.blocked(&image, now))
     };
     if due.is_empty() {
-        return;
+        return log_outcomes(node, outcomes);
     }
     let has_session = |id: &i32| node.liveness.lock().last_contact(*id, now) != Contact::Ended;
     let connected: BTreeSet<i32> = image.cluster.brokers().map(|b| b.id).filter(has_session).collect();
     let decided = node.perform(move |context, _| Ok(decide::recover_partitions(context, &due, &connected)));
     // After an error, the next heartbeat tries again.
-    log_outcomes(node, decided.await.unwrap_or_default());
+    outcomes.extend(decided.await.unwrap_or_default());
+    log_outcomes(node, outcomes);
 }
 
 fn log_outcomes(node: &Node, outcomes: Vec<RecoveryOutcome>) {
