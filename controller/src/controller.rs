@@ -163,7 +163,7 @@ impl Controller {
 
     async fn open(host: &Host, config: ControllerConfig) -> Result<Controller, StartError> {
         let voters = checked_voters(&config)?;
-        let ((opened, store), rejoins) = open_or_replace_store(host, &config).await?;
+        let (opened, store) = open_or_replace_store(host, &config).await?;
         let Opened { cluster_id, directory_id, first_voters, first_records, kv, locks } = opened;
         // Closing the store must close the database.
         drop(kv);
@@ -196,7 +196,6 @@ impl Controller {
             listener_name: config.listeners[0].name.clone(),
             advertised_address,
             auto_join: config.joining.auto_join,
-            rejoins: AtomicBool::new(rejoins),
             addresses: network.addresses,
             changing: AtomicBool::new(false),
             tend_now: Notify::new(),
@@ -207,6 +206,7 @@ impl Controller {
             publisher,
             active,
             liveness: Mutex::new(Liveness::new(config.session_timeout)),
+            stranded_brokers: Mutex::default(),
             wake_fencing: Notify::new(),
             timed_out_heartbeats: AtomicU64::new(0),
             config_error: watch::Sender::new(None),
@@ -263,7 +263,8 @@ impl Controller {
             leader: active.node_id,
             epoch: i32::try_from(metrics.current_term).unwrap_or(i32::MAX),
             is_caught_up: metrics.cluster_committed.is_some()
-                && metrics.last_applied >= metrics.cluster_committed,
+                && metrics.last_applied >= metrics.cluster_committed
+                && !voters::lacks_its_vote(&self.node, membership.membership(), self.node.id),
             state: match metrics.state {
                 ServerState::Leader => "leader",
                 ServerState::Candidate => "candidate",
@@ -463,11 +464,10 @@ fn initial_voters(
     }
 }
 
-/// Also returns whether this controller has lost its place as a voter with its store.
 async fn open_or_replace_store(
     host: &Host,
     config: &ControllerConfig,
-) -> Result<((Opened, LogStore), bool), StartError> {
+) -> Result<(Opened, LogStore), StartError> {
     use format::Error::{StoreDamaged, StoreMissing};
     let wanted = wanted_directory(host, config);
     match open_store(host, &wanted).await {
@@ -477,10 +477,10 @@ async fn open_or_replace_store(
             let publisher = Arc::new(Publisher::default());
             let link = own_link(&mut node_security(host, config, &publisher, &[]), config)?;
             let access = PeerAccess::new(host, link, &publisher.activity, &config.properties);
-            let was_voter = crate::lost_store::replace(&access, config, wanted.clone(), error).await?;
-            Ok((open_store(host, &wanted).await?, was_voter))
+            crate::lost_store::replace(&access, config, wanted.clone(), error).await?;
+            open_store(host, &wanted).await
         }
-        opened => Ok((opened?, false)),
+        opened => opened,
     }
 }
 

@@ -7,14 +7,12 @@ use std::time::Duration;
 use metadata::features::{KRAFT_VERSION, find};
 use protocol::messages::update_raft_voter_request::KRaftVersionFeature;
 use protocol::messages::{
-    AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
-    update_raft_voter_request,
+    AddRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request, update_raft_voter_request,
 };
 use protocol::{ErrorCode, Str};
 
 use crate::node::{Node, host_and_port};
 use crate::peer::Peer;
-use crate::raft::types::RaftId;
 
 /// Longer than the active controller waits for a new voter.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -47,17 +45,6 @@ pub(crate) async fn add_voter(node: &Node, leader: &str) -> io::Result<()> {
         listeners: vec![listener],
         // This node sees the commit in the log.
         ack_when_committed: false,
-        ..Default::default()
-    };
-    let response = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
-    done(response.error_code, response.error_message)
-}
-
-pub(crate) async fn remove_voter(node: &Node, leader: &str, voter: RaftId) -> io::Result<()> {
-    let request = RemoveRaftVoterRequest {
-        cluster_id: cluster_id(node),
-        voter_id: voter.node,
-        voter_directory_id: voter.directory,
         ..Default::default()
     };
     let response = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;

@@ -42,6 +42,7 @@ mod quorum_check;
 pub mod raft;
 mod recoveries;
 mod registering;
+mod takeover;
 mod voter_requests;
 mod voters;
 pub mod writer;

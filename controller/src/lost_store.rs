@@ -24,19 +24,20 @@ const MAJORITY_WAIT: Duration = Duration::from_secs(10);
 const RESPONSE_WAIT: Duration = Duration::from_secs(2);
 const RETRY_WAIT: Duration = Duration::from_millis(250);
 
-/// Returns whether this controller was a voter, or `error` if the store must stay.
+/// Returns `error` if the store must stay.
 pub(crate) async fn replace(
     access: &PeerAccess,
     config: &ControllerConfig,
     wanted: Wanted,
     error: StartError,
-) -> Result<bool, StartError> {
+) -> Result<(), StartError> {
     let disk = access.host.disk(&format::log_dir(&config.metadata_dir));
     let of_job = wanted.clone();
     let (cluster_id, directory) = disk.run_slow(move |fs| format::identity(fs, &of_job, true)).await??;
     let own = RaftId { node: config.node_id, directory };
-    let voters = voters_with_majority(access, config, &cluster_id, own).await;
-    let Some(voters) = voters else { return Err(error) };
+    if !is_majority_intact(access, config, &cluster_id, own).await {
+        return Err(error);
+    }
     // This comes first: after a crash in between, the store is still unusable.
     disk.run_slow(move |fs| renew_directory_id(fs, &wanted, directory)).await?.map_err(StartError::Log)?;
     let former = forced_quorum::set_store_aside(&access.host, config).await?;
@@ -46,16 +47,16 @@ pub(crate) async fn replace(
         set_aside = former.map(|path| path.display().to_string()),
         "the metadata store is damaged; this controller copies the metadata from the others. Check its disk"
     );
-    Ok(voters.iter().any(|(node, _)| *node == own.node))
+    Ok(())
 }
 
-/// The ids and addresses of the voters, once a majority of them responds.
-async fn voters_with_majority(
+/// Waits for a majority of the voters to respond.
+async fn is_majority_intact(
     access: &PeerAccess,
     config: &ControllerConfig,
     cluster_id: &ClusterId,
     own: RaftId,
-) -> Option<Vec<(i32, String)>> {
+) -> bool {
     let clock = access.host.clock();
     let deadline = clock.now() + MAJORITY_WAIT;
     while clock.now() < deadline {
@@ -68,11 +69,11 @@ async fn voters_with_majority(
         let calls: Vec<_> = others.map(|(_, address)| hello(access, address, cluster_id, own)).collect();
         let intact = join_all(calls).await.into_iter().flatten().filter(|other| other.initialized).count();
         if 2 * intact > voters.len() {
-            return Some(voters);
+            return true;
         }
         clock.sleep(RETRY_WAIT).await;
     }
-    None
+    false
 }
 
 /// The voters of a dynamic quorum, which only its active controller lists. The others name further members to ask.

@@ -25,6 +25,7 @@ use crate::raft::network::Addresses;
 use crate::raft::service::Service;
 use crate::raft::types::{Raft, RaftId};
 use crate::recoveries::Reports;
+use crate::takeover::StrandedBrokers;
 use crate::writer::{Active, Error, Writer};
 
 /// One running controller.
@@ -44,8 +45,6 @@ pub struct Node {
     pub advertised_address: String,
     /// `controller.quorum.auto.join.enable`
     pub auto_join: bool,
-    /// The controller has replaced a damaged store, and is not a voter again yet.
-    pub rejoins: AtomicBool,
     pub addresses: Arc<Addresses>,
     /// A voter change is in progress.
     pub changing: AtomicBool,
@@ -59,6 +58,7 @@ pub struct Node {
     pub publisher: Arc<Publisher>,
     pub active: watch::Receiver<Active>,
     pub liveness: Mutex<Liveness>,
+    pub(crate) stranded_brokers: Mutex<StrandedBrokers>,
     /// Wakes the fencing task when a session deadline becomes earlier.
     pub wake_fencing: Notify,
     /// The number of times that this node fenced a broker for missing heartbeats.

@@ -10,7 +10,6 @@
 //! other after all their addresses have changed.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::Instant;
@@ -116,19 +115,14 @@ pub(crate) async fn announce_self(node: &Node, metrics: &Metrics) -> bool {
     }
     let voters: BTreeSet<RaftId> = membership.voter_ids().collect();
     let requested = if voters.contains(&node.id) {
-        node.rejoins.store(false, Ordering::Relaxed);
         let has_moved =
             membership.get_node(&node.id).is_some_and(|own| own.address != node.advertised_address);
         if !has_moved {
             return false;
         }
         joining::update_voter(node, &leader.address).await
-    } else if node.auto_join || node.rejoins.load(Ordering::Relaxed) {
-        // A voter with this node id has a different directory id and is gone, so remove it first.
-        match voters.iter().find(|voter| voter.node == node.id.node) {
-            Some(former) => joining::remove_voter(node, &leader.address, *former).await,
-            None => joining::add_voter(node, &leader.address).await,
-        }
+    } else if node.auto_join && !voters.iter().any(|voter| voter.node == node.id.node) {
+        joining::add_voter(node, &leader.address).await
     } else {
         return false;
     };

@@ -4,7 +4,7 @@
 //!   a controller receives no log --> it asks to become an observer --> Raft sends it the log
 //!   AddRaftVoter    --> verify the id at the address --> observer --> caught up --> voter
 //!   RemoveRaftVoter --> observer, if still running; an active controller that removes itself transfers leadership
-//!   a node in controller.quorum.voters lost its disk --> observer --> caught up --> replaces its old voter id
+//!   a voter lost its disk or its store --> observer --> caught up --> its old id becomes a vacancy --> it fills that
 //! ```
 //!
 //! Kafka's observers pull the log with Fetch. openraft pushes the log to its learners, so observers here are non-voting
@@ -29,12 +29,12 @@ use protocol::{CollectMap, ErrorCode, bounds};
 use crate::decide::{self, Refusal};
 use crate::node::Node;
 use crate::observing::{Refused, announce_self, request_to_observe};
-use crate::quorum_check;
 use crate::raft::network::{CallError, There, hello};
 use crate::raft::rpc::Response;
 use crate::raft::runtime::HostInstant;
 use crate::raft::types::{Membership, Metrics, RaftId, Voter};
 use crate::writer::{Error, QuorumChange};
+use crate::{quorum_check, takeover};
 
 /// The interval between quorum checks.
 const ROUND: Duration = Duration::from_millis(500);
@@ -170,7 +170,8 @@ impl Node {
     async fn seat(&self, new: RaftId) -> Result<(), Error> {
         let change = move |membership: &Membership, image: &Image| {
             let voters = decide::add_voter(image, &voters_of(membership), new)?;
-            let nodes = nodes_of(membership);
+            let mut nodes = nodes_of(membership);
+            nodes.remove(&RaftId::vacancy(new.node));
             if !nodes.contains_key(&new) {
                 return Err(Refusal::new(
                     ErrorCode::RequestTimedOut,
@@ -250,19 +251,25 @@ impl Node {
         Ok(())
     }
 
-    /// Restores a static voter that lost its directory, under its new directory id, once it has caught up.
+    /// Restores a voter that lost its directory, under its new directory id, once it has caught up.
     async fn give_back_vote(&self, back: RaftId) -> Result<(), Error> {
         let _changing = Changing::begin(self)?;
         self.catch_up(back, ROUND + 2 * self.access.timing.response_time()).await?;
         tracing::info!(%back, "making a controller a voter again after it lost its metadata directory");
         for _out_then_in in 0..2 {
-            let change = move |membership: &Membership, image: &Image| {
-                let voters = decide::give_back_vote(image, &voters_of(membership), back);
+            let change = move |membership: &Membership, _: &Image| {
                 let mut nodes = nodes_of(membership);
-                nodes.retain(|id, _| id.node != back.node || *id == back);
                 // If it was removed as an observer in the meantime, it must join again.
-                let voters = voters.filter(|_| nodes.contains_key(&back));
-                Ok(voters.map(|voters| members(voters, nodes)))
+                let Some(address) = nodes.get(&back).cloned() else { return Ok(None) };
+                let Some(voters) = decide::give_back_vote(&voters_of(membership), back) else {
+                    return Ok(None);
+                };
+                nodes.retain(|id, _| id.node != back.node || *id == back);
+                if !voters.contains(&back) {
+                    // After a failover, the vacancy tells the next leader to take the second step.
+                    nodes.insert(RaftId::vacancy(back.node), address);
+                }
+                Ok(Some(members(voters, nodes)))
             };
             self.writer.change_quorum(change).await?;
         }
@@ -398,6 +405,7 @@ pub(crate) async fn tend(node: Arc<Node>) {
             node.config_error.send_replace(Some(why));
             return;
         }
+        takeover::consider(&node, &metrics).await;
         if metrics.state == ServerState::Leader {
             members.follow(&metrics, clock.now(), node.member_timeout());
             node.update_progress(&metrics);
@@ -461,7 +469,7 @@ impl Members {
     }
 }
 
-/// Leader maintenance: steps down if this node is not a voter, restores static voters, and removes departed observers.
+/// Leader maintenance: steps down if this node is not a voter, restores voters, and removes departed observers.
 async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
     let stored = &metrics.membership_config;
     let is_committed = metrics.committed_membership_config.log_id() == stored.log_id();
@@ -488,7 +496,7 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
         let mut others = nodes.keys().filter(|other| other.node == id.node && *other != id);
         silence > bounds::CONTROLLER_OBSERVER_SESSION
             // The node has returned with a different directory id.
-            || silence > timeout && others.any(|other| is_alive(metrics, other, timeout))
+            || !id.is_vacancy() && silence > timeout && others.any(|other| is_alive(metrics, other, timeout))
     };
     let is_static = node.publisher.committed().image.features.level(KRAFT_VERSION) == 0;
     let stays = |id: &RaftId| *id == node.id || is_static && id.is_vacancy();
@@ -501,18 +509,21 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
     }
 }
 
-/// Whether an observer is a static voter that has returned with a new directory.
+/// Whether a controller does not vote, although its node has a place among the voters.
+pub(crate) fn lacks_its_vote(node: &Node, membership: &Membership, id: RaftId) -> bool {
+    let is_static = node.publisher.committed().image.features.level(KRAFT_VERSION) == 0;
+    let has_place = membership.voter_ids().any(|voter| voter.node == id.node)
+        || membership.get_node(&RaftId::vacancy(id.node)).is_some()
+        // Earlier releases leave no vacancy.
+        || is_static && node.voters.contains_key(&id.node);
+    has_place && !membership.voter_ids().any(|voter| voter == id)
+}
+
+/// Whether an observer is a voter that has returned with a new directory.
 fn is_back(node: &Node, metrics: &Metrics, members: &Members, id: &RaftId) -> bool {
-    let voters = voters_of(metrics.membership_config.membership());
-    let mut former = voters.iter().filter(|voter| voter.node == id.node);
-    // Restore one voter at a time: with two missing, the voter set would no longer match the configuration.
-    let votes = |named: &i32| {
-        let is_vacant = metrics.membership_config.membership().get_node(&RaftId::vacancy(*named)).is_some();
-        *named == id.node || is_vacant || voters.iter().any(|voter| voter.node == *named)
-    };
-    node.voters.contains_key(&id.node)
-        && node.voters.keys().all(votes)
-        && decide::give_back_vote(&node.publisher.committed().image, &voters, *id).is_some()
+    let membership = metrics.membership_config.membership();
+    let mut former = membership.voter_ids().filter(|voter| voter.node == id.node);
+    lacks_its_vote(node, membership, *id)
         && is_alive(metrics, id, node.member_timeout())
-        && former.all(|former| members.silent_for(metrics, former) > node.member_timeout())
+        && former.all(|former| members.silent_for(metrics, &former) > node.member_timeout())
 }

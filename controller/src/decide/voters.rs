@@ -55,7 +55,7 @@ fn check_level(image: &Image, doing: &str) -> Result<(), Refusal> {
 /// The voter set with `new` added.
 pub fn add_voter(image: &Image, voters: &BTreeSet<RaftId>, new: RaftId) -> Result<BTreeSet<RaftId>, Refusal> {
     check_level(image, "adding")?;
-    // This also applies to a new directory id: a voter that lost its disk must be removed first.
+    // This also applies to a new directory id: `give_back_vote` replaces a voter that lost its disk.
     if voters.iter().any(|voter| voter.node == new.node) {
         let message =
             format!("The voter id for {} is already part of the set of voters {}.", Key(new), keys(voters));
@@ -109,11 +109,8 @@ pub fn update_voter(
 
 /// The next voter set for restoring a voter that lost its directory: first remove the old directory id, then add the
 /// new one. None if there is nothing to do.
-///
-/// This applies only to static quorums, where `controller.quorum.voters` identifies voters by node id alone. In a
-/// dynamic quorum, operators and tools change the voters.
-pub fn give_back_vote(image: &Image, voters: &BTreeSet<RaftId>, back: RaftId) -> Option<BTreeSet<RaftId>> {
-    if image.features.level(KRAFT_VERSION) >= DYNAMIC_VOTERS || voters.contains(&back) {
+pub fn give_back_vote(voters: &BTreeSet<RaftId>, back: RaftId) -> Option<BTreeSet<RaftId>> {
+    if voters.contains(&back) {
         return None;
     }
     let others: BTreeSet<RaftId> = voters.iter().copied().filter(|voter| voter.node != back.node).collect();
@@ -182,14 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lost_its_directory_gets_its_vote_back_in_two_steps_where_nodes_vote() {
-        let (image, back) = (Image::default(), id(3, 99));
-        let two = give_back_vote(&image, &three(), back).unwrap();
+    fn a_node_that_lost_its_directory_gets_its_vote_back_in_two_steps() {
+        let back = id(3, 99);
+        let two = give_back_vote(&three(), back).unwrap();
         assert_eq!(two, BTreeSet::from([id(1, 11), id(2, 12)]));
-        let again = give_back_vote(&image, &two, back).unwrap();
+        let again = give_back_vote(&two, back).unwrap();
         assert_eq!(again, BTreeSet::from([id(1, 11), id(2, 12), back]));
-        assert_eq!(give_back_vote(&image, &again, back), None);
-        assert_eq!(give_back_vote(&dynamic(), &three(), back), None);
+        assert_eq!(give_back_vote(&again, back), None);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use wire::Context;
 
 use crate::decide::{self, BrokerState};
 use crate::node::Node;
-use crate::{cluster_time, recoveries};
+use crate::{cluster_time, recoveries, takeover};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -17,6 +17,7 @@ pub async fn handle(
 ) -> BrokerHeartbeatResponse {
     let refused = |code: ErrorCode| BrokerHeartbeatResponse { error_code: code.code(), ..Default::default() };
     if !node.active().here {
+        takeover::report(&node, request.broker_id, request.controller_silence_ms);
         return refused(ErrorCode::NotController);
     }
     let (id, epoch) = (request.broker_id, request.broker_epoch);

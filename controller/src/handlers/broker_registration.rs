@@ -8,8 +8,8 @@ use std::sync::Arc;
 use protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use wire::Context;
 
-use crate::decide;
 use crate::node::Node;
+use crate::{decide, takeover};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -17,6 +17,7 @@ pub async fn handle(
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     let id = request.broker_id;
+    takeover::report(&node, id, request.controller_silence_ms);
     let contact = node.liveness.lock().last_contact(id, node.host.clock().now());
     match node.perform(move |context, _| decide::register_broker(context, &request, contact)).await {
         Ok(response) => {

@@ -103,15 +103,15 @@ fn sim_a_voter_that_lost_its_disk_rejoins_automatically() {
         cluster.wipe(&world, affected);
         cluster.start(&world, affected);
         cluster.check_all_acknowledged(&world);
-        // The node is already a voter, with the id of the lost directory.
-        let early = cluster.settle(&world, |n| cluster.request_add_voter(n, affected));
-        assert_eq!(early, Err(ErrorCode::DuplicateVoter), "seed {seed}");
-        assert_eq!(
-            cluster.settle(&world, |n| cluster.request_remove_voter(n, former)),
-            Ok(()),
-            "seed {seed}"
-        );
-        assert_eq!(cluster.settle(&world, |n| cluster.request_add_voter(n, affected)), Ok(()), "seed {seed}");
+        // It is not ready for the restart of the next node before it votes.
+        let votes = || cluster.voters(cluster.wait_active(&world, LIMIT)).contains(&cluster.id(affected));
+        let deadline = world.now() + LIMIT;
+        while !cluster.controller(affected).unwrap().status().is_caught_up {
+            assert!(world.now() < deadline, "seed {seed}");
+            world.run_for(Duration::from_millis(100));
+        }
+        assert!(votes(), "seed {seed}");
+        world.run_for(Duration::from_secs(1));
         let other = (affected + 1) % 3;
         let active = cluster.wait_active(&world, LIMIT);
         let voters = cluster.voters(active);

@@ -258,9 +258,10 @@ fn a_controller_is_added_by_its_id_and_one_that_lost_its_disk_is_replaced() {
     nodes[1].start();
     let current = nodes[1].directory_id();
     assert_ne!(former, current);
-    WAIT.until("it observes", || {
-        broker.controllers()?.iter().find(|(_, votes, id)| !votes && *id == current).map(drop)
+    WAIT.until("it votes again", || {
+        broker.controllers()?.iter().find(|(_, votes, id)| *votes && *id == current).map(drop)
     });
+    // The steps that earlier releases needed still work.
     let early = broker.weir(&["controller", "add", "2"]);
     assert!(String::from_utf8_lossy(&early.stderr).contains("DUPLICATE_VOTER"), "{early:?}");
     stdout(&broker.weir(&["controller", "remove", "2"]));

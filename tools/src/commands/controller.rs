@@ -166,6 +166,12 @@ async fn add(
     ack_when_committed: bool,
 ) -> Result<Output, String> {
     let quorum = Quorum::describe(client).await?;
+    if quorum.voters.iter().any(|voter| voter.replica_id == id) {
+        return Err(format!(
+            "controller {id} is already a voter (DUPLICATE_VOTER). With a new disk, it votes again as soon as it has \
+             caught up; `weir controller list` shows its directory id"
+        ));
+    }
     let directory = match parsed(directory_id)? {
         Some(directory) => directory,
         None => directory_of(&quorum.observers, id, "observer")?,
@@ -194,9 +200,6 @@ async fn add(
     };
     if listeners.is_empty() {
         return Err(format!("the address of controller {id} is unknown; use --address"));
-    }
-    if client.is_dry_run && quorum.voters.iter().any(|voter| voter.replica_id == id) {
-        return Err(format!("controller {id} is already a voter"));
     }
     let request = AddRaftVoterRequest {
         cluster_id: None,

@@ -104,11 +104,13 @@ fn apply_controller_time(clock: &Clock, time_ms: i64) {
 }
 
 async fn register(link: &ControllerLink, timeout: Duration) {
-    let request = link.identity.request();
-    let deadline = link.host.clock().now() + timeout;
+    let mut request = link.identity.request();
+    let began = link.host.clock().now();
+    let deadline = began + timeout;
     let (mut rejection, mut last_reason, mut has_response) = (None, String::new(), false);
     loop {
         let id = link.active();
+        request.controller_silence_ms = (link.host.clock().now() - began).as_millis() as i64;
         match link.lines(id).heartbeat.call(&request).await {
             Ok(response) => match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
@@ -225,6 +227,7 @@ async fn send(
         cordoned_log_dirs: knows_cordoned.then(|| log_dirs.cordoned_ids()),
         time_ms: time.wall_ms.unwrap_or(0),
         is_time_known: time.is_known,
+        controller_silence_ms: link.time_without_response().as_millis() as i64,
         ..request
     };
     let (id, result) = call_active(link, &request, wait_limit).await;
@@ -277,8 +280,10 @@ async fn call_others(
     request: &BrokerHeartbeatRequest,
 ) -> (i32, BrokerHeartbeatResponse) {
     let until_active = |other: i32| async move {
+        let mut request = request.clone();
         loop {
-            if let Ok(response) = link.lines(other).heartbeat.call(request).await
+            request.controller_silence_ms = link.time_without_response().as_millis() as i64;
+            if let Ok(response) = link.lines(other).heartbeat.call(&request).await
                 && response.error_code != ErrorCode::NotController.code()
             {
                 return (other, response);
