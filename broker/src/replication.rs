@@ -3,6 +3,7 @@
 pub(crate) mod append_marks;
 pub mod deleted_files;
 pub(crate) mod departure;
+pub mod follower_checks;
 pub mod holds;
 pub mod isr_changes;
 pub mod leaderless_logs;

@@ -1,8 +1,9 @@
-//! Whether this broker is starting, serving clients or stopping.
+//! Whether this broker is starting, serving clients, cut off or stopping.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use host::{Instant, Mutex};
 use metadata::Image;
 use tokio::sync::watch;
 use wire::ServerHandle;
@@ -17,11 +18,19 @@ pub struct Lifecycle {
     /// Empty until the listeners accept connections.
     servers: watch::Sender<Vec<ServerHandle>>,
     is_stopping: AtomicBool,
+    /// Set while the broker is cut off: the time of the last response of a controller.
+    cut_off_since: Mutex<Option<Instant>>,
 }
 
 impl Lifecycle {
     pub fn new(link: Arc<ControllerLink>, metadata: Arc<MetadataCache>) -> Lifecycle {
-        Lifecycle { link, metadata, servers: watch::Sender::default(), is_stopping: AtomicBool::new(false) }
+        Lifecycle {
+            link,
+            metadata,
+            servers: watch::Sender::default(),
+            is_stopping: AtomicBool::new(false),
+            cut_off_since: Mutex::default(),
+        }
     }
 
     /// Waits until the listeners accept connections.
@@ -31,8 +40,25 @@ impl Lifecycle {
     }
 
     pub fn is_ready(&self) -> bool {
-        let is_serving = !self.servers.borrow().is_empty();
+        let is_serving = !self.servers.borrow().is_empty() && !self.is_cut_off();
         is_serving && !self.is_stopping.load(Ordering::SeqCst) && self.is_unfenced(&self.metadata.applied())
+    }
+
+    /// Whether this broker has lost both the controllers and its followers. The next response of a controller ends that.
+    pub fn is_cut_off(&self) -> bool {
+        self.cut_off_since.lock().is_some_and(|since| since == self.link.responded_at())
+    }
+
+    /// A broker that becomes cut off closes its connections, so that the clients request new metadata.
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        let was_cut_off = self.is_cut_off();
+        *self.cut_off_since.lock() = is_cut_off.then(|| self.link.responded_at());
+        if is_cut_off && !was_cut_off {
+            tracing::warn!(
+                "this broker has no contact with an active controller or its followers; sending its clients to other brokers"
+            );
+            self.servers().iter().for_each(ServerHandle::disconnect_all);
+        }
     }
 
     /// Whether `image` shows the current registration of this broker as unfenced.

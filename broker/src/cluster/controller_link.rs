@@ -286,10 +286,14 @@ impl ControllerLink {
         if named.is_empty() { known } else { named }
     }
 
-    /// The time since a controller last accepted a heartbeat.
+    /// When a controller last accepted a heartbeat.
+    pub(crate) fn responded_at(&self) -> Instant {
+        *self.proven_at.lock()
+    }
+
     pub fn time_without_response(&self) -> Duration {
-        let proven_at = *self.proven_at.lock();
-        self.host.clock().now() - proven_at
+        let responded_at = self.responded_at();
+        self.host.clock().now() - responded_at
     }
 
     /// Node id and epoch of this broker's registration.

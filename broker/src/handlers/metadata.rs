@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use metadata::{Image, Partition, Topic, topic_name};
+use protocol::ids::PartitionId;
 use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -16,6 +17,7 @@ use crate::broker::Broker;
 use crate::clients::steering;
 use crate::cluster::auto_creation::Requester;
 use crate::cluster::topic_view::{self, PartitionView};
+use crate::replication::follower_checks;
 
 /// The first version with a top-level error code.
 const ERROR_OF_ALL_FROM: i16 = 13;
@@ -43,6 +45,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
     if standby::hides_epochs(&image) && (is_for_referral || !standby::is_weir(&cx)) {
         topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.leader_epoch = -1);
     }
+    if broker.lifecycle.is_cut_off() {
+        send_elsewhere(&broker, &cx, &mut topics);
+    }
     let mut response = MetadataResponse {
         brokers: listed_brokers(&image, listener),
         cluster_id: Some(broker.cluster_id.clone()),
@@ -59,6 +64,23 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
         };
     }
     Reply::Now(response)
+}
+
+/// Makes a client ask another broker for the leaders that this one may no longer be.
+fn send_elsewhere(broker: &Broker, cx: &Context, topics: &mut [MetadataResponseTopic]) {
+    for topic in topics {
+        for partition in &mut topic.partitions {
+            let id = PartitionId { topic_id: topic.topic_id, partition: partition.partition_index };
+            if follower_checks::is_deserted(&broker.logs, id) {
+                partition.error_code = ErrorCode::LeaderNotAvailable.code();
+                partition.leader_id = metadata::NO_LEADER;
+            }
+        }
+    }
+    // Clients prefer an open connection for metadata. Operators must still be able to examine this broker.
+    if !standby::is_weir(cx) {
+        cx.disconnect();
+    }
 }
 
 /// The unfenced brokers, or all brokers if all are fenced. After an empty list, librdkafka forgets every address and

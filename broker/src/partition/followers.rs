@@ -39,6 +39,8 @@ pub(super) struct Follower {
     pub(super) log_start: Offset,
     pub(super) broker_epoch: i64,
     pub(super) is_eligible: bool,
+    /// The time of its last fetch, or the start of the leader epoch.
+    pub(super) contact_at: Instant,
     /// When it was last caught up, if known.
     caught_up: Option<Instant>,
     /// The time of its last fetch, and the leader's log end offset at that time.
@@ -59,6 +61,7 @@ impl Followers {
             log_start: Offset::ZERO,
             broker_epoch: -1,
             is_eligible: false,
+            contact_at: now,
             caught_up: isr.contains(&id).then_some(now),
             last_fetch: None,
             sent_invalid_fetch: false,
@@ -109,6 +112,7 @@ impl Followers {
         if !fetch.has_records_in_flight || follower.last_fetch.is_none_or(|(_, end)| fetch.offset >= end) {
             follower.last_fetch = Some((now, end));
         }
+        follower.contact_at = now;
         follower.log_end = Some(fetch.offset);
         follower.log_start = fetch.log_start;
         follower.broker_epoch = fetch.broker_epoch;

@@ -10,6 +10,7 @@
 //! has.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::{DiskGone, Fs, Instant};
 use protocol::ErrorCode;
@@ -248,6 +249,16 @@ impl Partition {
     /// The change that removes the followers that have not been caught up for `replica.lag.time.max.ms`.
     pub fn shrink_isr(&self) -> Option<IsrChange> {
         self.state().shrink()
+    }
+
+    /// The time since any follower has fetched. Zero unless this replica leads, and another one could replace it.
+    pub fn follower_silence(&self) -> Duration {
+        let state = self.state();
+        if state.membership.role != Role::Leader || state.membership.isr.len() < 2 {
+            return Duration::ZERO;
+        }
+        let latest = state.replication.followers.iter().map(|(_, follower)| follower.contact_at).max();
+        latest.map_or(Duration::ZERO, |at| state.context.clock.now() - at)
     }
 
     /// Whether commits wait for a replica, or are about to.

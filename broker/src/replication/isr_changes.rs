@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use host::{Host, Mutex};
 use protocol::ids::PartitionId;
@@ -21,7 +20,10 @@ use tokio::sync::Notify;
 use crate::cluster::controller_link::ControllerLink;
 use crate::metrics::Replication;
 use crate::partition::{IsrChange, IsrOutcome, Partition};
-use crate::replication::replicas::Replicas;
+use crate::replication::local_logs::LocalLogs;
+
+/// The partitions of one request to leave ISRs.
+const PARTITIONS_MAX: usize = 1000;
 
 type Queue = BTreeMap<PartitionId, (Arc<Partition>, IsrChange)>;
 
@@ -125,14 +127,33 @@ fn request(link: &ControllerLink, changes: &Queue) -> AlterPartitionRequest {
     AlterPartitionRequest { broker_id, broker_epoch, topics: topics.collect(), ..Default::default() }
 }
 
-/// Removes followers from the ISR that have not caught up for `lag_max`. Checks twice in that time.
-pub async fn shrink(host: Host, replicas: Arc<Replicas>, changes: Arc<IsrChanges>, lag_max: Duration) {
-    loop {
-        host.clock().sleep(lag_max / 2).await;
-        for partition in replicas.all() {
-            if let Some(change) = partition.shrink_isr() {
-                changes.submit(&partition, change);
-            }
+/// Asks the controller to remove replicas of this broker from their ISRs. The metadata shows the result.
+pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec<PartitionId>) {
+    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
+    let request_for = |id: PartitionId| {
+        let registered = image.topics.partition(id.topic_id, id.partition)?;
+        let has_other =
+            registered.isr.iter().any(|other| *other != broker_id && image.cluster.is_active(*other));
+        let data = PartitionData {
+            partition_index: id.partition,
+            leader_epoch: registered.leader_epoch,
+            partition_epoch: registered.partition_epoch,
+            leaves_isr: true,
+            ..Default::default()
+        };
+        (has_other && registered.isr.contains(&broker_id)).then_some((id.topic_id, data))
+    };
+    let leaving: Vec<(Uuid, PartitionData)> = ids.into_iter().filter_map(request_for).collect();
+    for part in leaving.chunks(PARTITIONS_MAX) {
+        let topics = part.chunk_by(|a, b| a.0 == b.0).map(|of_topic| TopicData {
+            topic_id: of_topic[0].0,
+            partitions: of_topic.iter().map(|(_, data)| data.clone()).collect(),
+            ..Default::default()
+        });
+        let request =
+            AlterPartitionRequest { broker_id, broker_epoch, topics: topics.collect(), ..Default::default() };
+        if let Err(error) = link.alter_partition(&request).await {
+            tracing::debug!(%error, "no response to AlterPartition");
         }
     }
 }

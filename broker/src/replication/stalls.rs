@@ -16,19 +16,15 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use host::Mutex;
-use protocol::Uuid;
 use protocol::ids::PartitionId;
-use protocol::messages::AlterPartitionRequest;
-use protocol::messages::alter_partition_request::{PartitionData, TopicData};
 
 use crate::cluster::controller_link::ControllerLink;
 use crate::disks::log_dirs::Dir;
+use crate::replication::isr_changes::leave_isrs;
 use crate::replication::local_logs::LocalLogs;
 
 /// How often the replicas of a stalled directory ask to leave their ISRs.
 const RETRY_WAIT: Duration = Duration::from_millis(250);
-/// The partitions of one request.
-const PARTITIONS_MAX: usize = 1000;
 
 /// The partitions whose metadata was not applied, each with the directory that is stalled or full.
 #[derive(Default)]
@@ -90,35 +86,4 @@ fn unopened_in(logs: &LocalLogs, dir: &Arc<Dir>) -> Vec<PartitionId> {
     let unopened =
         postponed.iter().filter(|(id, of)| Arc::ptr_eq(of, dir) && logs.replicas.find(**id).is_none());
     unopened.map(|(id, _)| *id).collect()
-}
-
-/// Asks the controller to remove replicas of this broker from their ISRs. The metadata shows the result.
-async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec<PartitionId>) {
-    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
-    let request_for = |id: PartitionId| {
-        let registered = image.topics.partition(id.topic_id, id.partition)?;
-        let has_other =
-            registered.isr.iter().any(|other| *other != broker_id && image.cluster.is_active(*other));
-        let data = PartitionData {
-            partition_index: id.partition,
-            leader_epoch: registered.leader_epoch,
-            partition_epoch: registered.partition_epoch,
-            leaves_isr: true,
-            ..Default::default()
-        };
-        (has_other && registered.isr.contains(&broker_id)).then_some((id.topic_id, data))
-    };
-    let leaving: Vec<(Uuid, PartitionData)> = ids.into_iter().filter_map(request_for).collect();
-    for part in leaving.chunks(PARTITIONS_MAX) {
-        let topics = part.chunk_by(|a, b| a.0 == b.0).map(|of_topic| TopicData {
-            topic_id: of_topic[0].0,
-            partitions: of_topic.iter().map(|(_, data)| data.clone()).collect(),
-            ..Default::default()
-        });
-        let request =
-            AlterPartitionRequest { broker_id, broker_epoch, topics: topics.collect(), ..Default::default() };
-        if let Err(error) = link.alter_partition(&request).await {
-            tracing::debug!(%error, "no response to AlterPartition");
-        }
-    }
 }

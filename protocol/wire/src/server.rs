@@ -391,6 +391,13 @@ impl ServerHandle {
         near
     }
 
+    /// Closes the current connections after their pending responses.
+    pub fn disconnect_all(&self) {
+        for connection in self.all() {
+            connection.drain();
+        }
+    }
+
     /// Stops accepting connections and reading requests. Waits up to `limit` for pending responses to be written, then
     /// closes the remaining connections.
     pub async fn stop(&self, limit: Duration) {
@@ -398,9 +405,7 @@ impl ServerHandle {
         for task in self.tasks.iter() {
             task.abort();
         }
-        for connection in self.all() {
-            connection.drain();
-        }
+        self.disconnect_all();
         let clock = self.inner.host.clock();
         if clock.timeout(limit, self.until_empty()).await.is_ok() {
             return;

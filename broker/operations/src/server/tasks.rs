@@ -11,7 +11,7 @@ use broker::clients::listeners;
 use broker::cluster::{advertised, controller_link};
 use broker::mirrors::{self, MirrorContext};
 use broker::replication::leaderless_logs::LeaderlessLogs;
-use broker::replication::{isr_changes, stalls};
+use broker::replication::{follower_checks, stalls};
 use broker::share_state::pruning;
 use broker::transactions::hanging;
 use host::{Background, Task};
@@ -143,10 +143,12 @@ impl BrokerServer {
     }
 
     fn start_replication_tasks(self: &Arc<Self>) {
-        let (host, replicas, changes) = (&self.host, &self.replicas, &self.isr_changes);
-        self.spawn("isr changes", Arc::clone(changes).run(host.clone(), Arc::clone(&self.link)));
-        let shrink = isr_changes::shrink(host.clone(), replicas.clone(), changes.clone(), replicas.lag_max());
-        self.spawn("isr shrink", shrink);
+        let host = &self.host;
+        self.spawn("isr changes", Arc::clone(&self.isr_changes).run(host.clone(), Arc::clone(&self.link)));
+        let b = Arc::clone(self);
+        self.spawn("isr shrink", async move {
+            follower_checks::run(&b.logs, &b.link, &b.isr_changes, &b.lifecycle).await
+        });
         // Producers wait for this task, so it does not run in the background.
         let parcels = Arc::clone(&self.parcels).run(broker::handlers::produce::appender(&self.broker));
         self.abort_at_stop(host.spawn("parcels", parcels));
