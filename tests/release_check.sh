@@ -17,6 +17,10 @@ for suite; do
   grep -q "^$suite:.* ##" "${makefiles[@]}" || fail "there is no suite $suite; \`make help-all\` lists the suites"
 done
 
+variables_of_tests() {
+  git grep -ohP 'env::var(_os)?\("\K[A-Z_]+' -- '*tests/*.rs' | grep -vx PATH | sort -u
+}
+
 inputs() {
   local name
   git rev-parse 'HEAD^{tree}'
@@ -24,7 +28,7 @@ inputs() {
   git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum
   [ -z "${WEIR_BINARY:-}" ] || sha256sum < "$WEIR_BINARY"
   # A shortened run, such as one with FAULTS=1, must not count for the full one. Make exports its arguments.
-  for name in $(grep -ohP '\$\(\K[A-Z_]+' "${makefiles[@]}" | sort -u) "${!WEIR_SIM_@}"; do
+  for name in $(grep -ohP '\$\(\K[A-Z_]+' "${makefiles[@]}" | sort -u) $(variables_of_tests) "${!WEIR_SIM_@}"; do
     [ "$name" = SUITES ] || echo "$name=${!name:-}"
   done
 }

@@ -17,7 +17,7 @@ fn output(command: &mut Command) -> String {
 }
 
 fn software(name: &str) -> String {
-    output(Command::new("bash").args(["tests/software.sh", name]))
+    crate::support::software(name).expect("the long suite needs all its programs")
 }
 
 /// A command whose AWS library uses only this server.
