@@ -28,5 +28,6 @@ pub(crate) use network::SimListener;
 pub(crate) use pipe::{PipeReader, PipeWriter, pipe_pair};
 
 pub use disk::DiskFaults;
+pub use network::Firewall;
 pub use seeds::{seed_count, seeds};
 pub use world::{CrashKind, Node, Stuck, World};

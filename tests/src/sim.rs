@@ -1,7 +1,7 @@
 //! Simulates controllers, brokers, clients and faults in one process, deterministically from a seed.
 //!
 //!     c1 c2 c3      controllers, each a simulated machine with its own disk
-//!     b11 b12 b13   brokers
+//!     b11 b12 b13   brokers; with `Layout::is_combined`, the first ones are also the controllers
 //!     store         the object store, if `Layout::settings` enables tiered storage
 //!     driver        the clients, which have no faults
 //!
@@ -13,7 +13,9 @@ pub mod client;
 pub mod committer;
 pub mod connections;
 pub mod findings;
+pub mod harm;
 pub mod invariants;
+pub mod life;
 pub mod members;
 pub mod producer;
 pub mod security;
@@ -27,7 +29,7 @@ pub mod voters;
 pub mod zones;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -73,10 +75,8 @@ const BROKER_SETTINGS: &[(&str, &str)] = &[
     ("weir.http.address", ""),
 ];
 
-/// Where a controller of a simulated cluster has its metadata.
-const METADATA_DIR: &str = "/data";
 /// The voters that a quorum begins with whose voters live in its log: c1 to c3.
-const FIRST_VOTERS: i32 = 3;
+const FIRST_VOTERS: usize = 3;
 /// Formatting an empty disk.
 const FORMAT_LIMIT: Duration = Duration::from_secs(10);
 
@@ -100,6 +100,8 @@ pub struct Broken {
 pub struct Layout {
     pub controllers: i32,
     pub brokers: i32,
+    /// The controllers share the machines and ids of the first brokers.
+    pub is_combined: bool,
     /// If it is not 0, a broker is in the rack `r{id % racks}`.
     pub racks: i32,
     pub runs_balancer: bool,
@@ -123,14 +125,19 @@ pub struct Layout {
     pub settings: &'static [(&'static str, &'static str)],
 }
 
+impl Layout {
+    fn metadata_dir(&self) -> &'static Path {
+        Path::new(if self.is_combined { "/metadata" } else { "/data" })
+    }
+}
+
 /// The programs that run at this moment, as a test sees them from inside.
 #[derive(Default)]
 struct Running {
     brokers: BTreeMap<i32, Arc<BrokerServer>>,
     /// Programs that said that they cannot go on, and why.
     failed: Vec<(i32, String)>,
-    /// The metadata that each controller has committed.
-    committed: BTreeMap<i32, watch::Receiver<Committed>>,
+    controllers: BTreeMap<i32, Arc<Controller>>,
     newest: Option<Committed>,
     /// The newest (term, node) that a controller claimed.
     active: Option<(i32, i32)>,
@@ -220,7 +227,15 @@ impl Cluster {
 
     /// The controllers and brokers, with their ids.
     pub fn machines(&self) -> impl Iterator<Item = &(i32, Node)> {
-        self.controllers.iter().chain(&self.brokers)
+        self.controllers.iter().filter(|_| !self.layout.is_combined).chain(&self.brokers)
+    }
+
+    pub fn is_broker(&self, id: i32) -> bool {
+        self.brokers.iter().any(|(broker, _)| *broker == id)
+    }
+
+    pub fn is_controller(&self, id: i32) -> bool {
+        self.controllers.iter().any(|(controller, _)| *controller == id)
     }
 
     fn start_at(
@@ -235,10 +250,12 @@ impl Cluster {
         if replication != Replication::OfLayout && layout.racks == 0 {
             layout.racks = zones::COUNT;
         }
-        let controllers: Vec<(i32, Node)> =
-            (1..=layout.controllers).map(|id| (id, world.node(&site.controller(id)))).collect();
+        let separate = if layout.is_combined { 0 } else { layout.controllers };
+        let mut controllers: Vec<(i32, Node)> =
+            (1..=separate).map(|id| (id, world.node(&site.controller(id)))).collect();
         let brokers: Vec<(i32, Node)> =
             (11..11 + layout.brokers).map(|id| (id, world.node(&site.broker(id)))).collect();
+        controllers.extend_from_slice(&brokers[..(layout.controllers - separate) as usize]);
         if broken.believes_cache {
             brokers.iter().for_each(|(_, machine)| machine.keep_cache());
         }
@@ -271,7 +288,7 @@ impl Cluster {
         let voters: BTreeMap<RaftId, Voter> = self
             .voters()
             .into_iter()
-            .filter(|(node, _)| *node <= FIRST_VOTERS)
+            .take(FIRST_VOTERS)
             .map(|(node, address)| (id(node), Voter { address }))
             .collect();
         for voter in voters.keys() {
@@ -281,8 +298,8 @@ impl Cluster {
             let meta =
                 format!("version=1\ncluster.id={cluster_id}\nnode.id={node}\ndirectory.id={directory}\n");
             let inner = host.clone();
+            let dir = self.layout.metadata_dir();
             let task = host.spawn("format", async move {
-                let dir = Path::new(METADATA_DIR);
                 let format = move |fs: &host::Fs| -> std::io::Result<()> {
                     format::write_first_voters(fs, dir, &voters, 1)?;
                     fs.atomic_write(&dir.join("meta.properties"), meta.as_bytes())
@@ -330,20 +347,37 @@ impl Cluster {
     /// The newest metadata that was seen to be committed; a controller that has just started knows less than others did.
     pub fn committed(&self) -> Option<Committed> {
         let mut running = self.running();
-        let all = running.committed.values().map(|committed| committed.borrow().clone());
+        let all = running.controllers.values().map(|controller| controller.committed().borrow().clone());
         running.newest = all.chain(running.newest.clone()).max_by_key(|committed| committed.image.end_offset);
         running.newest.clone()
     }
 
     /// The metadata that each running controller has committed.
     pub fn committed_by_controller(&self) -> Vec<(i32, Committed)> {
-        let of = |(id, committed): (&i32, &watch::Receiver<Committed>)| (*id, committed.borrow().clone());
-        self.running().committed.iter().map(of).collect()
+        let of = |(id, controller): (&i32, &Arc<Controller>)| (*id, controller.committed().borrow().clone());
+        self.running().controllers.iter().map(of).collect()
+    }
+
+    /// The controllers whose `/readyz/in-sync` would fail.
+    fn lagging_controllers(&self) -> Vec<String> {
+        let running = self.running();
+        let is_in_sync = |id| {
+            running
+                .controllers
+                .get(id)
+                .map(|it| it.status())
+                .is_some_and(|it| it.is_caught_up && it.leader.is_some())
+        };
+        self.controllers
+            .iter()
+            .filter(|(id, _)| !is_in_sync(id))
+            .map(|(id, _)| format!("controller {id} lags"))
+            .collect()
     }
 
     /// The controller that last said it was active; the first one if none has yet.
     pub fn active_controller(&self) -> i32 {
-        self.running().active.map_or(1, |(_, id)| id)
+        self.running().active.map_or(self.controllers[0].0, |(_, id)| id)
     }
 
     fn joining(&self) -> Joining {
@@ -376,7 +410,7 @@ impl Cluster {
             voters: if self.layout.changes_voters { Vec::new() } else { self.voters() },
             joining: self.joining(),
             listeners: vec![listen],
-            metadata_dir: PathBuf::from(METADATA_DIR),
+            metadata_dir: self.layout.metadata_dir().to_owned(),
             cluster_id: Some(self.site.cluster_id.into()),
             session_timeout: if self.layout.has_default_times {
                 DEFAULT_SESSION_TIMEOUT
@@ -395,10 +429,10 @@ impl Cluster {
         drop(host.spawn("controller", async move {
             let lock = || running.lock().unwrap_or_else(PoisonError::into_inner);
             let controller = match Controller::start(&inner, config).await {
-                Ok(controller) => controller,
+                Ok(controller) => Arc::new(controller),
                 Err(error) => return lock().failed.push((id, error.to_string())),
             };
-            lock().committed.insert(id, controller.committed());
+            lock().controllers.insert(id, Arc::clone(&controller));
             let watching = watch_active(id, controller.active(), log, Arc::clone(&running));
             drop(inner.spawn("watcher", watching));
             let why = controller.failed().await;
@@ -506,10 +540,11 @@ impl Cluster {
 
     /// Starts the program of a machine that is up.
     pub fn run(&self, id: i32) {
-        if self.brokers.iter().any(|(broker, _)| *broker == id) {
-            self.run_broker(id);
-        } else {
+        if self.is_controller(id) {
             self.run_controller(id);
+        }
+        if self.is_broker(id) {
+            self.run_broker(id);
         }
     }
 
@@ -517,7 +552,7 @@ impl Cluster {
     pub fn crash(&self, id: i32, kind: CrashKind) {
         self.machine(id).crash(kind);
         let mut running = self.running();
-        running.committed.remove(&id);
+        running.controllers.remove(&id);
         running.failed.retain(|(failed, _)| *failed != id);
         let broker = running.brokers.remove(&id);
         drop(running);

@@ -51,8 +51,26 @@ struct Event {
     action: Action,
 }
 
+/// Tasks that stop after a number of steps, while the rest of their node continues.
+pub(crate) struct Delay {
+    pub(crate) name: &'static str,
+    pub(crate) steps: u64,
+}
+
+impl Delay {
+    /// Counts a step of a task. Returns true if it must wait instead.
+    fn holds(&mut self, name: &str) -> bool {
+        if name == self.name && self.steps > 0 {
+            self.steps -= 1;
+            return false;
+        }
+        name == self.name
+    }
+}
+
 #[derive(Default)]
 struct NodeState {
+    delay: Option<Delay>,
     generation: u64,
     paused: bool,
     /// Tasks that became ready, and events whose time came, while the node was paused.
@@ -261,6 +279,7 @@ impl Executor {
             let life = Life { node, generation: ended.generation };
             ended.generation += 1;
             ended.paused = false;
+            ended.delay = None;
             ended.held_tasks.clear();
             let held = std::mem::take(&mut ended.held_events);
             let mine = state.tasks.values_mut().filter(|cell| cell.life == life);
@@ -274,6 +293,13 @@ impl Executor {
         };
         drop((futures, held));
         self.state.lock().tasks.retain(|_, cell| !cell.stopped || cell.future.is_some());
+    }
+
+    pub(crate) fn set_delay(&self, node: NodeId, delay: Option<Delay>) {
+        let mut state = self.state.lock();
+        state.nodes[node].delay = delay;
+        let tasks = std::mem::take(&mut state.nodes[node].held_tasks);
+        state.ready.extend(tasks);
     }
 
     pub(crate) fn set_paused(&self, node: NodeId, paused: bool) {
@@ -353,7 +379,7 @@ impl Executor {
             let task = state.ready.swap_remove(index);
             let Some(cell) = state.tasks.get_mut(&task) else { continue };
             let node = &mut state.nodes[cell.life.node];
-            if node.paused {
+            if node.paused || node.delay.as_mut().is_some_and(|delay| delay.holds(cell.name)) {
                 node.held_tasks.insert(task);
                 continue;
             }

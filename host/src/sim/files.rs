@@ -53,6 +53,10 @@ impl DiskState {
         }
     }
 
+    pub(crate) fn open_removed_files(&self) -> usize {
+        self.tree.open_removed_files()
+    }
+
     fn free_bytes(&self) -> u64 {
         match self.faults.capacity_bytes {
             u64::MAX => u64::MAX,

@@ -22,10 +22,22 @@ pub(crate) use endpoint::{SimListener, SimNet};
 /// The maximum retransmission delay after a partition heals or a packet is lost.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 
+/// The node that opens a connection, and the node and port that accept it.
+pub(super) type Target = (NodeId, NodeId, u16);
+
+/// What a firewall does with the packets of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Firewall {
+    Drop,
+    /// Connections are reset and refused.
+    Reject,
+}
+
 /// One direction of a connection.
 struct Link {
     from: NodeId,
     to: NodeId,
+    target: Target,
     pipe: Weak<Pipe>,
     /// The sending side.
     side: Weak<Side>,
@@ -51,6 +63,7 @@ struct State {
     next_link: u64,
     next_port: u16,
     cut: BTreeSet<(NodeId, NodeId)>,
+    firewall: BTreeMap<Target, Firewall>,
     /// The nodes that are powered off.
     dark: BTreeSet<NodeId>,
     latency: (Duration, Duration),
@@ -63,6 +76,10 @@ struct State {
 impl State {
     fn is_open(&self, from: NodeId, to: NodeId) -> bool {
         !self.cut.contains(&(from, to)) && !self.dark.contains(&from) && !self.dark.contains(&to)
+    }
+
+    fn carries(&self, link: &Link) -> bool {
+        self.is_open(link.from, link.to) && !self.firewall.contains_key(&link.target)
     }
 
     fn port(&mut self) -> u16 {
@@ -86,6 +103,7 @@ impl Network {
             next_link: 0,
             next_port: 40_000,
             cut: BTreeSet::new(),
+            firewall: BTreeMap::new(),
             dark: BTreeSet::new(),
             latency: (Duration::from_micros(50), Duration::from_micros(500)),
             distances: BTreeMap::new(),
@@ -134,6 +152,7 @@ impl Network {
 
     pub(crate) fn heal_all(self: &Arc<Self>) {
         self.state.lock().cut.clear();
+        self.state.lock().firewall.clear();
         self.release();
     }
 
@@ -142,10 +161,13 @@ impl Network {
         let due: Vec<(u64, usize)> = {
             let mut guard = self.state.lock();
             let state = &mut *guard;
-            let (cut, dark) = (&state.cut, &state.dark);
-            let is_open =
-                |l: &Link| !cut.contains(&(l.from, l.to)) && !dark.contains(&l.from) && !dark.contains(&l.to);
-            let links = state.links.iter_mut().filter(|(_, l)| l.held > 0 && is_open(l));
+            let open: BTreeSet<u64> = state
+                .links
+                .iter()
+                .filter(|(_, l)| l.held > 0 && state.carries(l))
+                .map(|(id, _)| *id)
+                .collect();
+            let links = state.links.iter_mut().filter(|(id, _)| open.contains(id));
             links.map(|(id, l)| (*id, std::mem::take(&mut l.held))).collect()
         };
         for (link, held) in due {
@@ -186,7 +208,7 @@ impl Network {
             let mut guard = self.state.lock();
             let state = &mut *guard;
             let Some(link) = state.links.get(&id) else { return };
-            let (open, ends) = (state.is_open(link.from, link.to), (link.from, link.to));
+            let (open, ends) = (state.carries(link), (link.from, link.to));
             let Some(pipe) = link.pipe.upgrade() else {
                 state.links.remove(&id);
                 return;
@@ -205,7 +227,7 @@ impl Network {
     }
 
     /// Puts one direction of a connection on the network.
-    fn add_link(self: &Arc<Self>, from: NodeId, to: NodeId, side: &Arc<Side>) {
+    fn add_link(self: &Arc<Self>, from: NodeId, to: NodeId, target: Target, side: &Arc<Side>) {
         let pipe = side.outgoing();
         let id = {
             let mut state = self.state.lock();
@@ -216,7 +238,9 @@ impl Network {
                 state.links.retain(|_, l| l.pipe.strong_count() > 0);
             }
             let (pipe, side) = (Arc::downgrade(pipe), Arc::downgrade(side));
-            state.links.insert(id, Link { from, to, pipe, side, last_arrival: Duration::ZERO, held: 0 });
+            state
+                .links
+                .insert(id, Link { from, to, target, pipe, side, last_arrival: Duration::ZERO, held: 0 });
             id
         };
         let this = Arc::downgrade(self);
@@ -258,12 +282,17 @@ impl Network {
 
     /// Resets all connections between two nodes, as a firewall might.
     pub(crate) fn reset_between(&self, a: NodeId, b: NodeId) {
-        let pipes: Vec<Arc<Pipe>> = {
-            let state = self.state.lock();
-            let between =
-                state.links.values().filter(|l| (l.from, l.to) == (a, b) || (l.from, l.to) == (b, a));
-            between.filter_map(|l| l.pipe.upgrade()).collect()
-        };
+        self.reset(|l| (l.from, l.to) == (a, b) || (l.from, l.to) == (b, a));
+    }
+
+    pub(crate) fn block(&self, target: Target, firewall: Firewall) {
+        self.state.lock().firewall.insert(target, firewall);
+        self.reset(|link| firewall == Firewall::Reject && link.target == target);
+    }
+
+    fn reset(&self, is_selected: impl Fn(&&Link) -> bool) {
+        let pipes: Vec<Arc<Pipe>> =
+            self.state.lock().links.values().filter(is_selected).filter_map(|l| l.pipe.upgrade()).collect();
         pipes.iter().for_each(|pipe| pipe.sever());
     }
 

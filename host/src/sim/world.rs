@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::clock::{Drift, SharedDrift, SimClock};
 use super::disk::{DiskFaults, SimDisks};
-use super::executor::{self, CRASH, Executor, Life, NodeId, Step};
+use super::executor::{self, CRASH, Delay, Executor, Life, NodeId, Step};
 use super::files::{DiskState, SharedDisk};
-use super::network::{Network, SimNet};
+use super::network::{Firewall, Network, SimNet};
 use crate::spawn::{Ends, Panic, Spawner, Stop};
 use crate::{Clock, Entropy, Host, Inner, Mutex, Net};
 
@@ -118,6 +118,11 @@ impl World {
     /// Blocks traffic from `from` to `to`.
     pub fn partition_one_way(&self, from: &Node, to: &Node) {
         self.network.cut(from.id, to.id);
+    }
+
+    /// Blocks the connections that `from` opens to one port of `to`, until `heal_all`. All others keep working.
+    pub fn block_port(&self, from: &Node, to: &Node, port: u16, firewall: Firewall) {
+        self.network.block((from.id, to.id, port), firewall);
     }
 
     pub fn heal(&self, a: &Node, b: &Node) {
@@ -351,6 +356,22 @@ impl Node {
         self.nodes.executor.set_paused(self.id, false);
     }
 
+    /// The name of each task of the node.
+    pub fn tasks(&self) -> Vec<&'static str> {
+        let all = self.nodes.executor.waiting().into_iter();
+        all.filter(|(node, _)| *node == self.id).map(|(_, name)| name).collect()
+    }
+
+    /// Stops the tasks with this name after they have run `steps` more times. It replaces an earlier delay.
+    pub fn delay_tasks(&self, name: &'static str, steps: u64) {
+        self.nodes.executor.set_delay(self.id, Some(Delay { name, steps }));
+    }
+
+    /// Ends `delay_tasks`.
+    pub fn end_delay(&self) {
+        self.nodes.executor.set_delay(self.id, None);
+    }
+
     /// Sets the wall clock ahead (or behind).
     pub fn set_skew_ms(&self, wall_ms: i64) {
         self.with_drift(|drift| drift.set_wall_ms(wall_ms));
@@ -360,6 +381,11 @@ impl Node {
     pub fn set_drift_ppm(&self, drift_ppm: i64) {
         let now = self.nodes.executor.now();
         self.with_drift(|drift| drift.set_ppm(drift_ppm, now));
+    }
+
+    /// The number of removed files whose space is not free, because they are still open.
+    pub fn open_removed_files(&self) -> usize {
+        self.with_disk(|disk| disk.open_removed_files())
     }
 
     pub fn set_disk_faults(&self, faults: DiskFaults) {
@@ -381,9 +407,9 @@ impl Node {
         disk.lock().keeps_cache = keeps_cache;
     }
 
-    fn with_disk(&self, act: impl FnOnce(&mut DiskState)) {
+    fn with_disk<T>(&self, act: impl FnOnce(&mut DiskState) -> T) -> T {
         let disk = Arc::clone(&self.nodes.shared.lock()[&self.id].disk);
-        act(&mut disk.lock());
+        act(&mut disk.lock())
     }
 
     fn with_drift(&self, act: impl FnOnce(&mut Drift)) {

@@ -1,24 +1,23 @@
-//! Runs one seed: a topic with three replicas, producers, consumers and a group, under random faults and then recovery.
+//! Runs the life of one cluster, as its seed determines (`chaos/plan.rs`).
 //!
 //! ```text
-//!   start - topics -+- 30 faults, with invariant checks in between --+- heal - all replicas in sync - final checks
-//!                   '-- producers (acks=all), consumers, members ----'
+//!   start -+- 30 faults - heal - a lasting fault - heal -+- checks - restarts, with damaged files - delete the topics
+//!          '- producers, consumers, a group, operations -'
 //! ```
-//! `chaos/faults.rs` defines the faults and their limits.
 //!
-//! | seeds | |
+//! | promise | checked by |
 //! |---|---|
-//! | `% 3` | three, four or five brokers; replicas move among them |
-//! | `% 2` | a fourth controller and a dynamic quorum whose voters change; otherwise a static quorum |
-//! | `/ 2 % 2` | `weir.flush.on.acknowledge`: any number of brokers may lose power simultaneously |
-//! | `/ 4 % 2` | the group uses the consumer protocol (KIP-848) |
-//! | `/ 8 % 2` | all topics are compacted; keys are unique, so no record may be removed |
-//! | `/ 16 % 2` | all connections must authenticate |
-//! | `/ 32 % 2` | the leader sets the record timestamps (`LogAppendTime`) |
+//! | Nothing acknowledged is lost, repeated or changed. Nothing deleted or aborted returns. | `history`, `life`, `invariants` |
+//! | Writes succeed while one node has a lasting fault. | `chaos/lasting.rs` |
+//! | No node reports damage or exits without a cause. | `chaos/ending.rs`, `chaos/faults.rs` |
+//! | Deleted topics leave no files or descriptors. | `chaos/ending.rs` |
 
 mod aimed;
 mod clocks;
+mod ending;
 mod faults;
+mod lasting;
+mod plan;
 pub mod restores;
 pub mod shares;
 pub mod streams;
@@ -36,13 +35,13 @@ use super::client::Client;
 use super::connections::Endpoints;
 use super::invariants::{self, Witness};
 use super::members::Members;
-use super::{Broken, Cluster, Layout, committer, producer, security, topics, voters};
+use super::{Broken, Cluster, committer, life, producer, security, topics, voters};
 use crate::group_sim::ledger::Ledger;
-use crate::group_sim::member::Protocol;
 use crate::group_sim::{self, Group};
 use crate::history::{self, Anomaly, Event, Log};
 pub use clocks::RETENTION;
 use faults::Stopped;
+use plan::Plan;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// What takes longer in virtual time is stuck.
@@ -79,6 +78,9 @@ struct Chaos {
     client: Client,
     /// None if the workload has its own group.
     members: Option<Members>,
+    topics: Vec<life::Topic>,
+    /// How likely each fault is.
+    weights: Vec<u64>,
     witness: Witness,
     stopped: Stopped,
     /// How often each fault took effect.
@@ -87,45 +89,44 @@ struct Chaos {
 
 /// Runs a seed.
 pub fn run(seed: u64, broken: Broken) -> Outcome {
-    start(seed, broken).go(&[])
+    start(seed, Plan::draw(seed), broken).go(&[])
+}
+
+/// Runs a seed with all faults but only fixed topics, in a third of the time.
+pub fn run_replication(seed: u64, broken: Broken) -> Outcome {
+    start(seed, Plan::of_replication(seed), broken).go(&[])
 }
 
 /// Runs a seed with so much delay and traffic that the fetches of followers overlap.
 pub fn run_distant(seed: u64, broken: Broken) -> Outcome {
-    let mut chaos = start(seed, broken);
+    let mut chaos = start(seed, Plan::of_replication(seed), broken);
     chaos.cluster.world.set_latency(Duration::from_millis(6), Duration::from_millis(12));
     chaos.go(&["three", "four", "five", "six", "seven", "eight"])
 }
 
 /// Runs a seed with writers in several zones, whose replication changes between the network and the bucket.
 pub fn run_in_zones(seed: u64, broken: Broken) -> Outcome {
-    start(seed | super::zones::CHANGING, broken).go(&["three", "four"])
+    let seed = seed | super::zones::CHANGING;
+    start(seed, Plan::of_replication(seed), broken).go(&["three", "four"])
 }
 
-fn start(seed: u64, broken: Broken) -> Chaos {
-    let changes_voters = seed % 2 == 1;
-    let layout = Layout {
-        controllers: if changes_voters { 4 } else { 3 },
-        brokers: 3 + (seed % 3) as i32,
-        changes_voters,
-        flushes: seed / 2 % 2 == 1,
-        compacts: seed / 8 % 2 == 1,
-        is_secured: seed / 16 % 2 == 1,
-        expires: true,
-        stamps_records: seed / 32 % 2 == 1,
-        ..Layout::default()
-    };
+fn start(seed: u64, Plan { layout, protocol, weights, mix }: Plan, broken: Broken) -> Chaos {
+    tracing::info!("{layout:?} {mix:?}");
     let cluster = Cluster::start(seed, layout, broken);
     let security = layout.is_secured.then(security::client);
     let client = Endpoints::of(&cluster).connect().client;
     cluster.disturb_replication(&client);
-    let first = client.clone();
-    let created = cluster.world.block_on(LIMIT, async move {
-        let within = 60 * SECOND;
-        first.create_topic(TOPIC, PARTITIONS, (3, 2), within).await
-            && first.create_topic(group_sim::TOPIC, group_sim::PARTITIONS, (3, 2), within).await
-    });
-    assert_eq!(created, Ok(true), "a healthy cluster creates topics");
+    let mut fixed_topics = vec![(TOPIC, PARTITIONS), (group_sim::TOPIC, group_sim::PARTITIONS)];
+    fixed_topics.extend(mix.is_some().then_some((lasting::TOPIC, lasting::PARTITIONS)));
+    let replication = if layout.brokers == 1 { (1, 1) } else { (3, 2) };
+    for (name, partitions) in fixed_topics {
+        let admin = client.clone();
+        let create = async move { admin.create_topic(name, partitions, replication, RECOVERY_MAX).await };
+        assert_eq!(cluster.world.block_on(LIMIT, create), Ok(true), "a healthy cluster creates topics");
+    }
+    let topics_of =
+        |mix| life::TOPICS.map(|name| life::Topic::new(name, mix, Endpoints::of(&cluster), &client));
+    let topics = mix.iter().flat_map(topics_of).collect();
     let group = Group {
         host: cluster.world.host(),
         brokers: cluster.addresses(),
@@ -134,10 +135,9 @@ fn start(seed: u64, broken: Broken) -> Chaos {
         counts_generations: true,
         security,
     };
-    let protocol = if seed / 4 % 2 == 1 { Protocol::Newer } else { Protocol::Classic };
     let members = Some(Members::start(group, protocol));
     let (witness, stopped, struck) = Default::default();
-    Chaos { cluster, client, members, witness, stopped, struck }
+    Chaos { cluster, client, members, topics, weights, witness, stopped, struck }
 }
 
 impl Chaos {
@@ -149,13 +149,18 @@ impl Chaos {
             let client = self.client.through(Endpoints::of(&self.cluster).connect().client);
             writers.push(host.spawn("writer", producer::idempotent(client, TOPIC, PARTITIONS, name)));
         }
+        writers.extend(self.topics.iter().flat_map(life::Topic::start));
         self.let_pass(SECOND);
         for _ in 0..FAULTS_OF_A_SEED {
             self.fault();
             let passing = self.millis(900);
             self.let_pass(passing);
+            self.witness
+                .broken
+                .extend(self.check_no_alarm().err().filter(|_| self.witness.broken.is_empty()));
         }
         self.heal();
+        self.endure_lasting_fault();
         let lacking = self.wait(RECOVERY_MAX, |chaos| invariants::in_sync::lacking(&chaos.cluster));
         self.client.stop();
         for writer in writers {
@@ -174,15 +179,38 @@ impl Chaos {
             self.witness.broken.extend(stuck);
         }
         // Whatever was seen from inside: what clients see is what counts.
-        let at_the_end = match lacking.is_empty() {
+        let mut at_the_end = match lacking.is_empty() {
             true => self.check_what_is_there(topic_id),
             false => vec![format!("not in sync {RECOVERY_MAX:?} after the last fault: {lacking:?}")],
         };
+        let happened = self.happened();
+        if at_the_end.is_empty() && !self.topics.is_empty() {
+            at_the_end.extend(self.check_no_alarm().and_then(|()| self.check_ending()).err());
+            at_the_end.extend(self.check_clients(topic_id));
+        }
         let mut broken = self.witness.broken.clone();
         broken.extend(invariants::one_controller_per_term::check(&self.cluster.active_log));
         broken.extend(at_the_end);
         broken.extend(self.client.promises().broken.clone());
-        Outcome { trace: self.cluster.world.trace_hash(), broken, happened: self.happened() }
+        Outcome { trace: self.cluster.world.trace_hash(), broken, happened }
+    }
+
+    fn endure_lasting_fault(&mut self) {
+        if self.topics.is_empty() || self.cluster.brokers.len() == 1 {
+            return;
+        }
+        self.restart_failing();
+        // A broker rejects records that are far ahead of its clock.
+        self.set_clocks_right();
+        let unready = self.wait(RECOVERY_MAX, |chaos| {
+            [invariants::in_sync::unready(&chaos.cluster), chaos.cluster.lagging_controllers()].concat()
+        });
+        let broken = match unready.is_empty() {
+            true => self.check_progress(),
+            false => Some(format!("not ready {RECOVERY_MAX:?} after the last fault: {unready:?}")),
+        };
+        self.witness.broken.extend(broken);
+        self.heal();
     }
 
     /// Starts the clients. The returned tasks end when the client is stopped.
@@ -201,7 +229,7 @@ impl Chaos {
             client().relocate_for_ever(GROUP_TOPIC, GROUP_TOPIC_PARTITIONS),
         ));
         drop(host.spawn("maker of topics", topics::change_for_ever(client())));
-        if self.cluster.layout.changes_voters {
+        if self.cluster.controllers.len() > 3 {
             let controllers = self.cluster.controllers.iter().map(|(id, _)| *id).collect();
             drop(host.spawn("changer of voters", voters::change_for_ever(client(), controllers)));
         }
@@ -217,7 +245,11 @@ impl Chaos {
         let promises = self.client.promises();
         let is_acknowledged = |event: &&Event| matches!(event, Event::Acknowledged { .. });
         let mut happened: BTreeMap<&'static str, usize> = faults::names().map(|name| (name, 0)).collect();
+        happened.extend(lasting::FAULTS.map(|(name, _)| (name, 0)));
         happened.extend(&self.struck);
+        for (event, times) in self.topics.iter().flat_map(|topic| topic.happened.lock().clone()) {
+            *happened.entry(event).or_default() += times;
+        }
         happened.extend(self.cluster.replication_events());
         happened.extend([
             (ACKNOWLEDGED, promises.history.iter().filter(is_acknowledged).count()),
@@ -271,13 +303,17 @@ impl Chaos {
         }
     }
 
-    /// What clients can read, what controllers know, and what lies in the logs.
-    fn check_what_is_there(&mut self, topic_id: Uuid) -> Vec<String> {
-        let mut broken = self.with_whole_disks(|chaos| {
+    fn check_clients(&mut self, topic_id: Uuid) -> Vec<String> {
+        self.with_whole_disks(|chaos| {
             let (reader, host) = (chaos.client.clone(), chaos.cluster.world.host());
             let checked = chaos.cluster.world.block_on(LIMIT, check_clients(reader, host, topic_id));
             checked.unwrap_or_else(|stuck| vec![format!("nothing can be read at the end: {stuck}")])
-        });
+        })
+    }
+
+    /// What clients can read, what controllers know, and what lies in the logs.
+    fn check_what_is_there(&mut self, topic_id: Uuid) -> Vec<String> {
+        let mut broken = self.check_clients(topic_id);
         broken.extend(self.with_whole_disks(|chaos| {
             chaos.members.iter().flat_map(|members| members.check(&chaos.cluster.world, LIMIT)).collect()
         }));

@@ -191,6 +191,10 @@ impl Client {
 
     /// Requests a topic's metadata from a broker, and records the leaders.
     pub async fn topic(&self, name: &str) -> Option<MetadataResponseTopic> {
+        self.topic_at(&self.any(), name).await
+    }
+
+    pub async fn topic_at(&self, broker: &Node, name: &str) -> Option<MetadataResponseTopic> {
         let wanted = protocol::messages::metadata_request::MetadataRequestTopic {
             name: Some(Str::from(name)),
             ..Default::default()
@@ -200,7 +204,7 @@ impl Client {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let response = self.pool.node(self.any_broker()).call(&request).await.ok()?;
+        let response = broker.call(&request).await.ok()?;
         let topic = response.topics.first()?.clone();
         let mut promises = self.promises();
         for p in topic.partitions.iter().filter(|p| p.leader_id >= 0 && p.leader_epoch >= 0) {
@@ -230,17 +234,23 @@ impl Client {
         }
     }
 
+    /// Up to three random brokers.
+    pub fn some_replicas(&self) -> Vec<i32> {
+        let mut replicas: Vec<i32> = self.brokers.iter().map(|(id, _)| *id).collect();
+        while replicas.len() > 3 {
+            replicas.remove(self.below(replicas.len() as u64) as usize);
+        }
+        let first = self.below(replicas.len() as u64) as usize;
+        replicas.rotate_left(first);
+        replicas
+    }
+
     /// Moves replicas of a topic now and then, each time to three brokers of the dice's choice.
     pub async fn move_for_ever(self, name: &'static str, partitions: i32) {
         while !self.is_stopped() {
             let entropy = self.host.entropy();
             self.pause(Duration::from_millis(1000 + entropy.below(3000))).await;
-            let mut replicas: Vec<i32> = self.brokers.iter().map(|(id, _)| *id).collect();
-            while replicas.len() > 3 {
-                replicas.remove(entropy.below(replicas.len() as u64) as usize);
-            }
-            let first = entropy.below(3) as usize;
-            replicas.rotate_left(first);
+            let replicas = self.some_replicas();
             let partition = entropy.below(partitions as u64) as i32;
             if self.reassign((name, partition), replicas).await == Some(ErrorCode::None) {
                 self.promises().moves += 1;
@@ -266,10 +276,13 @@ impl Client {
         }
     }
 
-    /// Reassigns a partition; None if no broker responded.
+    /// Reassigns a partition, or cancels its move if there are no `replicas`. None if no broker responded.
     pub async fn reassign(&self, of: (&str, i32), replicas: Vec<i32>) -> Option<ErrorCode> {
-        let partition =
-            ReassignablePartition { partition_index: of.1, replicas: Some(replicas), ..Default::default() };
+        let partition = ReassignablePartition {
+            partition_index: of.1,
+            replicas: Some(replicas).filter(|all| !all.is_empty()),
+            ..Default::default()
+        };
         let topic =
             ReassignableTopic { name: Str::from(of.0), partitions: vec![partition], ..Default::default() };
         let request = AlterPartitionReassignmentsRequest {
@@ -299,6 +312,10 @@ impl Client {
             .range((self.zone, of, partition, 0)..=(self.zone, of, partition, i32::MAX))
             .next_back()?;
         (*newest == result.leader_epoch).then_some((self.node(*leader)?, of))
+    }
+
+    pub fn wall_ms(&self) -> i64 {
+        self.host.clock().wall_ms()
     }
 
     /// A batch of one record.

@@ -101,6 +101,11 @@ impl Connections {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The topics of the leaders that are in use.
+    pub(super) fn topic_ids(&self) -> Vec<Uuid> {
+        self.routes().values().map(|(_, id)| *id).filter(|id| !id.is_zero()).collect()
+    }
+
     /// Repeats an attempt after retriable errors. Returns the last error after `timeout`.
     pub async fn retry<T, F: Future<Output = Result<T, ErrorCode>>>(
         &self,

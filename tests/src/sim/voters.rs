@@ -1,8 +1,7 @@
 //! Adds and removes quorum voters during a run, through brokers, as `weir controller` does.
 //!
 //! At least three voters remain, because a quorum of two tolerates no failure. A voter that lost its disk no longer
-//! votes but still counts toward the quorum size. It is removed when a fourth voter exists, and added again with its
-//! new directory.
+//! votes but still counts toward the quorum size. The quorum replaces it, unless this client removes it first.
 
 use std::time::Duration;
 

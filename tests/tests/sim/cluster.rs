@@ -1,4 +1,4 @@
-//! Simulates three controllers, three to five brokers and clients in one process. `sim::chaos` describes the faults.
+//! Simulates the life of a cluster and its clients in one process. `sim::chaos` describes the faults.
 //!
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
 //! `WEIR_SIM_SEEDS` sets the number of seeds.
@@ -11,7 +11,7 @@ mod unclean_recovery;
 
 use std::collections::BTreeMap;
 
-use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};
+use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run, run_replication};
 use tests::sim::{Broken, seeds};
 
 const SEEDS: u64 = 100;
@@ -28,7 +28,8 @@ fn sim_cluster_keeps_its_promises() {
         let outcome = seeds::outcome(run, seed, Broken::default());
         let is_missing = |what: &&str| outcome.happened.get(what).is_none_or(|times| *times == 0);
         if !outcome.broken.is_empty() {
-            failed.push(format!("WEIR_SIM_SEED={seed}: {:#?}", outcome.broken));
+            println!("WEIR_SIM_SEED={seed}: {:#?}", outcome.broken);
+            failed.push(format!("WEIR_SIM_SEED={seed}"));
         } else if let Some(missing) = [ACKNOWLEDGED, COMMITTED].into_iter().find(is_missing) {
             failed.push(format!("WEIR_SIM_SEED={seed} shows nothing: never {missing}"));
         }
@@ -51,7 +52,7 @@ fn sim_cluster_keeps_its_promises() {
 #[track_caller]
 fn find(pinned_seed: u64, broken: Broken, promise: &str) {
     seeds::search(pinned_seed, SEEDS_TO_FIND_A_BUG, |seed| {
-        let violations = seeds::outcome(run, seed, broken).broken;
+        let violations = seeds::outcome(run_replication, seed, broken).broken;
         println!("seed {seed}: {violations:#?}");
         violations.iter().any(|violation| violation.contains(promise))
     });

@@ -5,7 +5,6 @@
 //!
 //! With a copy delay, most rounds harm a bundle, and a restore must also have every record after each round.
 
-mod harm;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -21,12 +20,12 @@ use protocol::messages::{DescribeProducersRequest, ElectLeadersRequest};
 use protocol::stored_batches::{COMPARE, COMPARE_BUCKET, VERIFY};
 use tests::random::Random;
 use tests::sim::connections::{Connections, Endpoints};
+use tests::sim::harm::{self, Files, Harm, Kind};
 use tests::sim::invariants::{equal_logs, in_sync};
 use tests::sim::tiered::ENABLED;
 use tests::sim::tiered::requests::{self, OF_TOPIC};
 use tests::sim::{Broken, Cluster, Layout, seeds};
 
-use self::harm::{Files, Harm, Kind};
 use self::topics::{COPIED, Topic};
 
 const BROKERS: [i32; 3] = [11, 12, 13];

@@ -115,6 +115,14 @@ impl Tree {
         names(path).try_fold(ROOT, |dir, name| self.child(dir, &name))
     }
 
+    /// The number of files that have no name any more, but are still open.
+    pub(super) fn open_removed_files(&self) -> usize {
+        let mut named = BTreeSet::new();
+        self.reach(&mut named, &|dir| dir.now.values().copied().collect());
+        let removed = self.inodes.iter().filter(|(id, _)| !named.contains(id));
+        removed.filter(|(_, inode)| matches!(inode, Inode::File(file) if file.is_open())).count()
+    }
+
     pub(super) fn is_dir(&self, path: &Path) -> bool {
         self.find(path).is_some_and(|id| matches!(self.inodes.get(&id), Some(Inode::Dir(_))))
     }

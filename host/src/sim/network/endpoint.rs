@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use super::{Accepting, Network};
+use super::{Accepting, Firewall, Network};
 use crate::net::{BoxFuture, ListenerKind, NetSource, ReadKind, WriteKind};
 use crate::sim::executor::{Executor, Life, NodeId};
 use crate::sim::pipe::{PipeReader, PipeWriter, pipe_pair};
@@ -66,10 +66,14 @@ impl SimNet {
         if !self.network.executor.is_alive(life) || accepting.waiting.len() >= BACKLOG {
             return Err(refused());
         }
+        let far_port = port_of(address);
+        let target = (self.life.node, life.node, far_port);
+        if self.network.state.lock().firewall.contains_key(&target) {
+            return Err(refused());
+        }
         let (near, far) = pipe_pair();
-        self.network.add_link(self.life.node, life.node, near.1.side());
-        self.network.add_link(life.node, self.life.node, far.1.side());
-        let far_port = address.rsplit_once(':').and_then(|(_, p)| p.parse().ok()).unwrap_or(0);
+        self.network.add_link(self.life.node, life.node, target, near.1.side());
+        self.network.add_link(life.node, self.life.node, target, far.1.side());
         let there = socket_address(life.node, far_port);
         let here = socket_address(self.life.node, self.network.state.lock().port());
         accepting.waiting.push_back((stream(far, here, there), here));
@@ -86,8 +90,16 @@ impl SimNet {
         let listening = state.listeners.get(address);
         let life = listening.and_then(|l| l.lock().life);
         let there = life.map(|life| life.node).or_else(|| state.names.get(host).copied());
-        there.is_none_or(|there| state.is_open(self.life.node, there) && state.is_open(there, self.life.node))
+        there.is_none_or(|there| {
+            state.is_open(self.life.node, there)
+                && state.is_open(there, self.life.node)
+                && state.firewall.get(&(self.life.node, there, port_of(address))) != Some(&Firewall::Drop)
+        })
     }
+}
+
+fn port_of(address: &str) -> u16 {
+    address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0)
 }
 
 fn socket_address(node: NodeId, port: u16) -> SocketAddr {

@@ -42,7 +42,16 @@ impl Chaos {
         cluster.disturb_replication(&client);
         let (witness, stopped) = Default::default();
         let struck = AIMED_FAULTS.map(|(name, _)| (name, 0)).into();
-        Chaos { cluster, client, members: None, witness, stopped, struck }
+        Chaos {
+            cluster,
+            client,
+            members: None,
+            witness,
+            stopped,
+            struck,
+            weights: super::faults::usual_weights(),
+            topics: Vec::new(),
+        }
     }
 
     pub(super) fn create_topic(&self, name: &'static str, partitions: i32) -> Uuid {
@@ -91,7 +100,7 @@ impl Chaos {
     }
 
     /// Only clients still reach the broker, so it does not learn of its replacement.
-    fn isolate(&mut self, id: i32) -> bool {
+    pub(super) fn isolate(&mut self, id: i32) -> bool {
         let others =
             self.cluster.brokers.iter().chain(&self.cluster.controllers).filter(|(other, _)| *other != id);
         others.for_each(|(_, other)| self.cluster.world.partition(self.cluster.machine(id), other));

@@ -37,12 +37,12 @@ const FAULTS: &[Fault] = &[
     fault(3, "a broker lost power", |chaos| chaos.cut_power(chaos.a_broker())),
     fault(1, "several brokers lost power at once", Chaos::cut_power_of_several),
     fault(1, "a broker lost its disk", Chaos::take_disk_of_broker),
-    fault(1, "a broker's disk failed now and then", Chaos::spoil_disk_of_broker),
+    fault(1, "a broker's disk failed now and then", |chaos| chaos.spoil_disk(chaos.a_broker())),
     fault(2, "disks of brokers could not write for a moment", Chaos::fail_syncs),
     fault(1, "a broker's disk was slow", |chaos| chaos.slow_down_disk(chaos.a_broker())),
     fault(2, "a log dir of a broker hung", Chaos::hang_log_dir),
     fault(2, "a broker stood still", |chaos| chaos.pause(chaos.a_broker())),
-    fault(1, "a broker stopped in order", Chaos::stop_broker),
+    fault(1, "a broker stopped in order", |chaos| chaos.stop_broker(chaos.a_broker())),
     fault(1, "a broker's clock was wrong", |chaos| chaos.set_clock(chaos.a_broker())),
     fault(2, "a broker's clock jumped", |chaos| chaos.jump_clock(chaos.a_broker())),
     fault(1, "a controller's clock jumped", |chaos| chaos.jump_clock(chaos.a_controller())),
@@ -52,19 +52,36 @@ const FAULTS: &[Fault] = &[
     fault(1, "a broker was cut from another one", |chaos| chaos.cut_two_brokers(false)),
     fault(1, "a broker was cut from all controllers", |chaos| chaos.cut_from_controllers(chaos.a_broker())),
     fault(1, "the active controller's process died", Chaos::kill_active_controller),
-    fault(1, "a controller lost power", |chaos| chaos.crash(chaos.a_controller(), CrashKind::Power)),
-    fault(1, "a controller lost its disk", Chaos::take_disk_of_controller),
-    fault(1, "a controller's disk failed now and then", Chaos::spoil_disk_of_controller),
+    fault(1, "a controller lost power", |chaos| chaos.cut_power(chaos.a_controller())),
+    fault(1, "a controller lost its disk", |chaos| chaos.take_disk(chaos.a_controller())),
+    fault(1, "a controller's disk failed now and then", |chaos| chaos.spoil_disk(chaos.a_controller())),
     fault(1, "a controller's disk was slow", |chaos| chaos.slow_down_disk(chaos.a_controller())),
     fault(1, "a controller stood still", |chaos| chaos.pause(chaos.a_controller())),
     fault(1, "a controller's clock was wrong", |chaos| chaos.set_clock(chaos.a_controller())),
     fault(1, "a controller was cut from the others", |chaos| chaos.cut_controller(true)),
     fault(1, "a controller was not heard by the others", |chaos| chaos.cut_controller(false)),
+    fault(3, "a background job was delayed", Chaos::delay_job),
     fault(1, "packets were lost", Chaos::lose_packets),
     fault(2, "the network healed", Chaos::heal_network),
     fault(1, "a member of the group was replaced", Chaos::replace_member),
     fault(3, "a machine came back", Chaos::bring_back),
 ];
+
+/// The jobs that work on logs in several steps.
+const JOBS: [&str; 8] = [
+    "log cleaner",
+    "log cleanup",
+    "checkpoints",
+    "log dir moves",
+    "tiered storage",
+    "timed flushes",
+    "scrub",
+    "producer expiry",
+];
+
+pub(super) fn usual_weights() -> Vec<u64> {
+    FAULTS.iter().map(|fault| fault.weight).collect()
+}
 
 /// What a failing disk leads to, sooner or later.
 const BROKER_ENDED: &str = "a broker ended with its disk";
@@ -98,22 +115,14 @@ impl Stopped {
     pub(super) fn trust(&mut self, is_in_sync: impl Fn(i32) -> bool) {
         self.forgetful = self.forgetful.filter(|id| self.failing.contains(id) || !is_in_sync(*id));
     }
-
-    /// Whether a broker may lose acknowledged data now. If so, it is the only one that may.
-    fn allow_loss(&mut self, broker: i32) -> bool {
-        *self.forgetful.get_or_insert(broker) == broker
-    }
 }
 
 impl Chaos {
     pub(super) fn fault(&mut self) {
-        let mut dice = self.below(FAULTS.iter().map(|fault| fault.weight).sum());
-        let is_met = |fault: &&Fault| {
-            let is_met = dice < fault.weight;
-            dice = dice.saturating_sub(fault.weight);
-            is_met
-        };
-        let fault = FAULTS.iter().find(is_met).expect("the dice are below the sum");
+        let weighted = FAULTS.iter().zip(&self.weights);
+        let choices: Vec<&Fault> =
+            weighted.flat_map(|(fault, weight)| vec![fault; *weight as usize]).collect();
+        let fault = choices[self.below(choices.len() as u64) as usize];
         if (fault.strike)(self) {
             tracing::info!("{:?} {}", self.cluster.world.now(), fault.name);
             *self.struck.entry(fault.name).or_default() += 1;
@@ -124,12 +133,18 @@ impl Chaos {
         }
     }
 
-    fn a_broker(&self) -> i32 {
+    /// Whether a machine may lose acknowledged records now. If so, it is the only one that may.
+    fn allow_loss(&mut self, id: i32) -> bool {
+        !self.cluster.is_broker(id)
+            || self.cluster.brokers.len() > 1 && *self.stopped.forgetful.get_or_insert(id) == id
+    }
+
+    pub(super) fn a_broker(&self) -> i32 {
         11 + self.below(self.cluster.brokers.len() as u64) as i32
     }
 
     fn a_controller(&self) -> i32 {
-        1 + self.below(self.cluster.controllers.len() as u64) as i32
+        self.cluster.controllers[self.below(self.cluster.controllers.len() as u64) as usize].0
     }
 
     pub(super) fn kill(&mut self, id: i32) -> bool {
@@ -141,12 +156,12 @@ impl Chaos {
     }
 
     fn allow_loss_of_page_cache(&mut self, id: i32) -> bool {
-        !self.stopped.down.contains(&id) && (self.cluster.layout.flushes || self.stopped.allow_loss(id))
+        !self.stopped.down.contains(&id) && (self.cluster.layout.flushes || self.allow_loss(id))
     }
 
     /// Two or more, up to all of them.
     pub(super) fn cut_power_of_several(&mut self) -> bool {
-        if !self.cluster.layout.flushes {
+        if !self.cluster.layout.flushes || self.cluster.brokers.len() < 2 {
             return false;
         }
         let count = 2 + self.below(self.cluster.brokers.len() as u64 - 1) as i32;
@@ -158,19 +173,18 @@ impl Chaos {
 
     /// The broker's machine goes, and comes back with an empty disk.
     pub(super) fn take_disk_of_broker(&mut self) -> bool {
-        let id = self.a_broker();
-        if !self.stopped.allow_loss(id) {
+        self.take_disk(self.a_broker())
+    }
+
+    fn take_disk(&mut self, id: i32) -> bool {
+        let is_controller = self.cluster.is_controller(id);
+        if is_controller && self.stopped.has_lost_controller || !self.allow_loss(id) {
             return false;
         }
+        self.stopped.has_lost_controller |= is_controller;
         self.crash(id, CrashKind::Power);
         self.cluster.machine(id).replace_disk();
         true
-    }
-
-    /// The broker ends at the first operation that fails and that it cannot do without.
-    fn spoil_disk_of_broker(&mut self) -> bool {
-        let id = self.a_broker();
-        !self.stopped.down.contains(&id) && self.stopped.allow_loss(id) && self.spoil_disk(id)
     }
 
     /// Brokers end at their next sync, and are started again on what the page cache has. Storage that they share fails all of them.
@@ -191,18 +205,13 @@ impl Chaos {
         true
     }
 
-    fn spoil_disk_of_controller(&mut self) -> bool {
-        let id = self.a_controller();
-        let is_another = self.stopped.failing.iter().any(|failing| self.is_controller(*failing));
-        !is_another && !self.stopped.down.contains(&id) && self.spoil_disk(id)
-    }
-
-    fn is_controller(&self, id: i32) -> bool {
-        self.cluster.controllers.iter().any(|(controller, _)| *controller == id)
-    }
-
     /// One operation in three hundred fails.
     fn spoil_disk(&mut self, id: i32) -> bool {
+        let is_controller = |id: &i32| self.cluster.is_controller(*id);
+        let is_second = is_controller(&id) && self.stopped.failing.iter().any(is_controller);
+        if is_second || self.stopped.down.contains(&id) || !self.allow_loss(id) {
+            return false;
+        }
         let faults = DiskFaults {
             write_errors_per_million: 3000,
             read_errors_per_million: 3000,
@@ -252,20 +261,24 @@ impl Chaos {
         self.crash(self.cluster.active_controller(), CrashKind::Process)
     }
 
-    fn take_disk_of_controller(&mut self) -> bool {
-        if self.stopped.has_lost_controller {
-            return false;
+    /// One job of each broker stops after a few more steps, until the next such fault or the end of all faults.
+    fn delay_job(&mut self) -> bool {
+        for (id, _) in self.cluster.live_brokers().iter().filter(|(_, broker)| broker.is_ready()) {
+            let machine = self.cluster.machine(*id);
+            let job = JOBS[self.below(1 + self.below(JOBS.len() as u64)) as usize];
+            if machine.tasks().contains(&job) {
+                machine.delay_tasks(job, self.below(100));
+            }
         }
-        let id = self.a_controller();
-        self.crash(id, CrashKind::Power);
-        self.cluster.machine(id).replace_disk();
-        self.stopped.has_lost_controller = true;
         true
     }
 
     /// Both ways, or one.
     fn cut_two_brokers(&mut self, is_whole: bool) -> bool {
         let all = self.cluster.brokers.len() as u64;
+        if all < 2 {
+            return false;
+        }
         let (one, step) = (self.a_broker() - 11, 1 + self.below(all - 1) as i32);
         let other = (one + step) % all as i32;
         self.cut(self.cluster.machine(11 + one), self.cluster.machine(11 + other), is_whole);
@@ -281,7 +294,11 @@ impl Chaos {
 
     pub(super) fn cut_from_controllers(&mut self, id: i32) -> bool {
         let broker = self.cluster.machine(id);
-        self.cluster.controllers.iter().for_each(|(_, controller)| self.cut(broker, controller, true));
+        self.cluster
+            .controllers
+            .iter()
+            .filter(|(other, _)| *other != id)
+            .for_each(|(_, controller)| self.cut(broker, controller, true));
         true
     }
 
@@ -308,7 +325,7 @@ impl Chaos {
         self.members.as_mut().map(|members| members.replace(dice)).is_some()
     }
 
-    fn crash(&mut self, id: i32, kind: CrashKind) -> bool {
+    pub(super) fn crash(&mut self, id: i32, kind: CrashKind) -> bool {
         if self.stopped.down.contains(&id) {
             return false;
         }
@@ -341,8 +358,7 @@ impl Chaos {
         }
     }
 
-    fn stop_broker(&mut self) -> bool {
-        let id = self.a_broker();
+    pub(super) fn stop_broker(&mut self, id: i32) -> bool {
         let is_leaving = self.stopped.leaving.iter().any(|(leaving, _)| *leaving == id);
         let running = self.cluster.live_brokers().remove(&id).filter(|_| !is_leaving);
         let Some(broker) = running else { return false };
@@ -355,11 +371,12 @@ impl Chaos {
     /// their logs.
     pub(super) fn let_go(&mut self) {
         for (id, why) in self.cluster.take_failed() {
-            if !self.stopped.failing.contains(&id) {
+            // Both programs of a combined node may have failed.
+            if !self.stopped.failing.contains(&id) && !self.stopped.down.contains(&id) {
                 self.witness.broken.push(format!("{id} ended by itself: {why}"));
             }
             self.crash(id, CrashKind::Process);
-            let what = if self.is_controller(id) { CONTROLLER_ENDED } else { BROKER_ENDED };
+            let what = if !self.cluster.is_broker(id) { CONTROLLER_ENDED } else { BROKER_ENDED };
             *self.struck.entry(what).or_default() += 1;
         }
         self.end_hangs();
@@ -405,20 +422,34 @@ impl Chaos {
         true
     }
 
+    /// A shutdown takes a bounded time.
+    pub(super) fn wait_for_stops(&mut self) {
+        while !self.stopped.leaving.is_empty() {
+            self.let_pass(super::SECOND / 2);
+        }
+    }
+
+    /// Restarts the machines whose disks have failed, because their programs may still end of it.
+    pub(super) fn restart_failing(&mut self) {
+        for id in self.stopped.failing.clone() {
+            self.kill(id);
+        }
+    }
+
     /// All faults end.
     pub(super) fn heal(&mut self) {
         self.cluster.world.heal_all();
         self.cluster.world.set_losses(0);
         // A program that an error has reached may still end of it: `failing` stays.
-        let machines = self.cluster.brokers.iter().chain(&self.cluster.controllers);
-        machines.for_each(|(_, machine)| machine.set_disk_faults(DiskFaults::default()));
+        for (_, machine) in self.cluster.machines() {
+            machine.set_disk_faults(DiskFaults::default());
+            machine.end_delay();
+        }
+        self.stopped.hung.clear();
         for id in std::mem::take(&mut self.stopped.paused) {
             self.cluster.machine(id).resume();
         }
-        // To leave takes a bounded time.
-        while !self.stopped.leaving.is_empty() {
-            self.let_pass(super::SECOND / 2);
-        }
+        self.wait_for_stops();
         while !self.stopped.down.is_empty() {
             self.bring_back();
         }

@@ -12,8 +12,8 @@ use protocol::InternalTopic;
 use protocol::batch::{Batch, batches};
 use protocol::ids::{Offset, PartitionId};
 
-use super::super::Cluster;
 use super::super::transactions::consumer::is_abort_marker;
+use super::super::{Cluster, life};
 
 /// The replicas of one partition, each with its broker's id.
 type Replicas = Vec<(i32, Arc<Partition>)>;
@@ -52,7 +52,9 @@ pub fn behind(cluster: &Cluster) -> Vec<String> {
 
 /// Compares all logs up to where the shortest ends.
 pub fn check(cluster: &Cluster) -> impl Future<Output = Vec<String>> + Send + use<> {
-    let (all, compacts) = (replicas(cluster), cluster.layout.compacts);
+    let (mut all, compacts) = (replicas(cluster), cluster.layout.compacts);
+    // Each replica of these topics expires and compacts at its own pace. Their model checks each of them.
+    all.retain(|of_one| of_one.iter().all(|(_, replica)| !life::TOPICS.contains(&replica.topic.as_str())));
     async move {
         let mut broken = Vec::new();
         for of_one in &all {

@@ -87,3 +87,12 @@ pub fn lacking(cluster: &Cluster) -> Vec<String> {
     }
     lacking
 }
+
+/// Like `lacking`, but each broker must also serve clients under its current registration.
+pub fn unready(cluster: &Cluster) -> Vec<String> {
+    let running = cluster.live_brokers();
+    let is_ready =
+        |id: &i32| running.get(id).is_some_and(|broker| broker.is_ready()) && is_everywhere(cluster, *id);
+    let unready = cluster.brokers.iter().filter(|(id, _)| !is_ready(id));
+    lacking(cluster).into_iter().chain(unready.map(|(id, _)| format!("broker {id} is not ready"))).collect()
+}

@@ -88,6 +88,11 @@ impl Producer {
         Ok(producer)
     }
 
+    /// The topics to which the last successful writes went.
+    pub fn topic_ids(&self) -> impl Iterator<Item = Uuid> {
+        self.connections.topic_ids().into_iter()
+    }
+
     fn coordinator(&self) -> Route {
         Route::Transaction(self.transactional_id.clone())
     }

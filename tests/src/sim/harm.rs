@@ -1,16 +1,18 @@
 //! Chooses one of the files that a node or the bucket has, and harms it. No list of file names is needed.
+#![allow(clippy::unwrap_used)] // The disk has no faults meanwhile.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use host::Fs;
-use tests::random::Random;
+
+use crate::random::Random;
 
 /// Contents by path.
-pub(super) type Files = BTreeMap<String, Vec<u8>>;
+pub type Files = BTreeMap<String, Vec<u8>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     FlippedBit,
     Shortened,
     Deleted,
@@ -18,14 +20,14 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone)]
-pub(super) struct Harm {
-    pub(super) path: String,
-    pub(super) kind: Kind,
+pub struct Harm {
+    pub path: String,
+    pub kind: Kind,
     /// None deletes the file.
-    pub(super) content: Option<Vec<u8>>,
+    pub content: Option<Vec<u8>>,
 }
 
-pub(super) fn read_files(fs: &Fs, dir: &Path) -> Files {
+pub fn read_files(fs: &Fs, dir: &Path) -> Files {
     let mut files = Files::new();
     for path in fs.list(dir).unwrap().into_iter().map(|name| dir.join(name)) {
         if fs.is_dir(&path) {
@@ -51,7 +53,7 @@ fn batch_ends(content: &[u8]) -> Vec<usize> {
 
 impl Harm {
     /// Each type of file is equally likely, except that segments get a third of the cases. `FILE_TYPE` selects one.
-    pub(super) fn choose(random: &mut Random, files: &Files, older: &Files) -> Harm {
+    pub fn choose(random: &mut Random, files: &Files, older: &Files) -> Harm {
         let mut by_type = BTreeMap::<&str, Vec<&String>>::new();
         files.keys().for_each(|path| by_type.entry(file_type(path)).or_default().push(path));
         if let Some(selected) =
@@ -70,7 +72,9 @@ impl Harm {
         let kind = random.one_of(&kinds);
         match kind {
             Kind::FlippedBit => {
-                let at = random.below(content.len());
+                // Readers rely most on the last entry of a file.
+                let last_bytes = random.one_of(&[content.len(), content.len().min(4)]);
+                let at = content.len() - 1 - random.below(last_bytes);
                 content[at] ^= 1 << random.below(8);
             }
             Kind::Shortened => {
@@ -84,7 +88,7 @@ impl Harm {
         Harm { path, kind, content: Some(content).filter(|_| kind != Kind::Deleted) }
     }
 
-    pub(super) fn apply(&self, fs: &Fs) {
+    pub fn apply(&self, fs: &Fs) {
         let path = Path::new(&self.path);
         match &self.content {
             Some(content) => fs.atomic_write(path, content).unwrap(),
@@ -94,7 +98,7 @@ impl Harm {
 }
 
 /// Removes all that a start checks the files with, as if release 0.2 had written them.
-pub(super) fn remove_evidence(fs: &Fs, dir: &Path) {
+pub fn remove_evidence(fs: &Fs, dir: &Path) {
     let files = read_files(fs, dir);
     for (path, content) in &files {
         let text = String::from_utf8_lossy(content);

@@ -1,0 +1,119 @@
+//! A fault of one node that does not end. All others are healthy and in sync, so the cluster must make progress.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use host::sim::{DiskFaults, Firewall, Node};
+use protocol::ErrorCode;
+use protocol::batch::BatchOptions;
+
+use super::{Chaos, SECOND};
+use crate::sim::client::{Client, produce_request, produced};
+use crate::sim::connections::Endpoints;
+use crate::sim::invariants::in_sync;
+use crate::sim::tiered::requests::{self, OF_TOPIC};
+
+/// No client moves this topic, so each partition keeps two healthy replicas.
+pub(super) const TOPIC: &str = "steady";
+pub(super) const PARTITIONS: i32 = 3;
+const BROKER_PORT: u16 = 9092;
+const CONTROLLER_PORT: u16 = 9093;
+
+type Strike = fn(&mut Chaos, i32);
+
+pub(super) const FAULTS: [(&str, Strike); 7] = [
+    ("no node could connect to a controller's port", |chaos, id| {
+        chaos.block_incoming(id, &[CONTROLLER_PORT])
+    }),
+    ("no node could connect to a broker's port", |chaos, id| chaos.block_incoming(id, &[BROKER_PORT])),
+    ("no node could connect to a machine", |chaos, id| {
+        chaos.block_incoming(id, &[BROKER_PORT, CONTROLLER_PORT])
+    }),
+    ("a machine could connect to no node", Chaos::block_outgoing),
+    ("only clients reached a machine", |chaos, id| assert!(chaos.isolate(id))),
+    ("a machine stayed paused", |chaos, id| _ = chaos.pause(id)),
+    ("a disk stayed hung", |chaos, id| {
+        let faults = DiskFaults { hung_dir: Some("/data".into()), ..DiskFaults::default() };
+        chaos.cluster.machine(id).set_disk_faults(faults);
+    }),
+];
+
+impl Chaos {
+    /// Returns the broken promise. The fault lasts until `heal`.
+    pub(super) fn check_progress(&mut self) -> Option<String> {
+        // Sessions expire and ISRs shrink before the first attempt, so that a success is not just early.
+        let (effect_time, limit) = match self.cluster.layout.has_default_times {
+            true => (12 * SECOND, 60 * SECOND),
+            false => (4 * SECOND, 20 * SECOND),
+        };
+        let id = if self.below(2) == 0 { self.cluster.active_controller() } else { self.a_broker() };
+        let (name, strike) = FAULTS[self.below(FAULTS.len() as u64) as usize];
+        tracing::info!("{:?} {name}: {id}", self.cluster.world.now());
+        strike(self, id);
+        *self.struck.entry(name).or_default() += 1;
+        self.let_pass(effect_time);
+        let endpoints = Endpoints::of(&self.cluster);
+        let progress = self.cluster.world.block_on(limit, async move {
+            join_all((0..PARTITIONS).map(|index| write(endpoints.connect().client, id, index))).await;
+            change_metadata(endpoints.connect().client).await;
+        });
+        let state = in_sync::lacking(&self.cluster).into_iter().filter(|line| line.starts_with(TOPIC));
+        progress.err().map(|_| format!("no progress while {name} ({id}): {:#?}", state.collect::<Vec<_>>()))
+    }
+
+    fn others(&self, id: i32) -> impl Iterator<Item = &Node> {
+        self.cluster.machines().filter(move |(other, _)| *other != id).map(|(_, machine)| machine)
+    }
+
+    fn a_firewall(&self) -> Firewall {
+        if self.below(2) == 0 { Firewall::Drop } else { Firewall::Reject }
+    }
+
+    fn block_incoming(&mut self, id: i32, ports: &[u16]) {
+        let firewall = self.a_firewall();
+        for other in self.others(id) {
+            for port in ports {
+                self.cluster.world.block_port(other, self.cluster.machine(id), *port, firewall);
+            }
+        }
+    }
+
+    fn block_outgoing(&mut self, id: i32) {
+        let firewall = self.a_firewall();
+        for other in self.others(id) {
+            for port in [BROKER_PORT, CONTROLLER_PORT] {
+                self.cluster.world.block_port(self.cluster.machine(id), other, port, firewall);
+            }
+        }
+    }
+}
+
+/// Retries until a record is acknowledged. Like librdkafka, it requests metadata from the broker that it writes to, for
+/// as long as that one names a leader.
+async fn write(client: Client, first_broker: i32, index: i32) {
+    let mut broker = client.node(first_broker).unwrap_or_else(|| client.any());
+    loop {
+        let topic = client.topic_at(&broker, TOPIC).await.unwrap_or_default();
+        let leader =
+            topic.partitions.get(index as usize).and_then(|partition| client.node(partition.leader_id));
+        if let Some(leader) = &leader {
+            let request = produce_request(
+                (TOPIC, topic.topic_id),
+                index,
+                client.batch(BatchOptions::default(), "progress"),
+            );
+            if let Some((ErrorCode::None, _)) = leader.call(&request).await.ok().as_ref().and_then(produced) {
+                return;
+            }
+        }
+        broker = leader.unwrap_or_else(|| client.any());
+        client.pause(Duration::from_millis(100)).await;
+    }
+}
+
+async fn change_metadata(client: Client) {
+    while requests::configure(&client.any(), (OF_TOPIC, TOPIC), &[("segment.jitter.ms", "1")]).await.is_err()
+    {
+        client.pause(Duration::from_millis(100)).await;
+    }
+}

@@ -1,0 +1,106 @@
+//! What one seed consists of: a layout, and a random subset of the operations and faults, with random weights.
+//!
+//! A run that leaves most things out repeats the rest often enough to reach their rare combinations.
+
+use super::faults;
+use crate::group_sim::member::Protocol;
+use crate::random::Random;
+use crate::sim::life::{Mix, Operation};
+use crate::sim::{Layout, tiered};
+
+type Settings = &'static [(&'static str, &'static str)];
+
+const COMMON: Settings = &[("transaction.state.log.num.partitions", "1")];
+const SHORT_TIMES: Settings = &[
+    ("log.segment.delete.delay.ms", "1000"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
+    ("remote.log.manager.task.interval.ms", "1000"),
+];
+const FREQUENT_CHECKPOINTS: Settings = &[
+    ("log.flush.offset.checkpoint.interval.ms", "2000"),
+    ("log.flush.start.offset.checkpoint.interval.ms", "2000"),
+];
+const ONE_NODE: Settings = &[
+    ("offsets.topic.replication.factor", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+];
+
+pub(super) struct Plan {
+    pub(super) layout: Layout,
+    pub(super) protocol: Protocol,
+    /// One for each fault.
+    pub(super) weights: Vec<u64>,
+    /// None leaves out the topics of `life`, the lasting fault and the final restarts.
+    pub(super) mix: Option<Mix>,
+}
+
+impl Plan {
+    pub(super) fn draw(seed: u64) -> Plan {
+        let random = &mut Random::new(seed);
+        let mut factor = || random.one_of(&[0, 0, 1, 1, 4]);
+        let weights = faults::usual_weights().into_iter().map(|weight| weight * factor() as u64).collect();
+        let mix = Mix {
+            operations: Operation::ALL.into_iter().flat_map(|operation| vec![operation; factor()]).collect(),
+            late_percent: random.one_of(&[0, 40, 40, 90]),
+            has_transactions: random.once_in(2),
+            is_tiered: random.once_in(4),
+        };
+        let protocol = random.one_of(&[Protocol::Classic, Protocol::Newer]);
+        Plan { layout: draw_layout(random, mix.is_tiered), protocol, weights, mix: Some(mix) }
+    }
+
+    /// Separate controllers and all faults, for the runs that examine only replication. The bits of the seed
+    /// select the options.
+    pub(super) fn of_replication(seed: u64) -> Plan {
+        let has_bit = |bit: u32| seed >> bit & 1 == 1;
+        let layout = Layout {
+            controllers: if has_bit(0) { 4 } else { 3 },
+            brokers: 3 + (seed % 3) as i32,
+            changes_voters: has_bit(0),
+            flushes: has_bit(1),
+            compacts: has_bit(3),
+            is_secured: has_bit(4),
+            expires: true,
+            stamps_records: has_bit(5),
+            ..Layout::default()
+        };
+        let protocol = if has_bit(2) { Protocol::Newer } else { Protocol::Classic };
+        Plan { layout, protocol, weights: faults::usual_weights(), mix: None }
+    }
+}
+
+fn draw_layout(random: &mut Random, is_tiered: bool) -> Layout {
+    let changes_voters = random.once_in(2);
+    let (controllers, brokers, is_combined) = match random.below(10) {
+        0 => (1, 1, true),
+        1..=4 => (3, 3, true),
+        5..=6 => (3, random.one_of(&[4, 5]), true),
+        _ => (3 + i32::from(changes_voters), random.one_of(&[3, 4, 5]), false),
+    };
+    let has_default_times = random.once_in(10);
+    let optional: [(bool, Settings); 5] = [
+        (true, COMMON),
+        (!has_default_times, SHORT_TIMES),
+        (!has_default_times && random.once_in(2), FREQUENT_CHECKPOINTS),
+        (brokers == 1, ONE_NODE),
+        (is_tiered, &[tiered::ENABLED]),
+    ];
+    let settings: Vec<_> =
+        optional.iter().filter(|(is_on, _)| *is_on).flat_map(|(_, some)| *some).copied().collect();
+    Layout {
+        controllers,
+        brokers,
+        is_combined,
+        racks: random.one_of(&[0, 3]),
+        changes_voters,
+        flushes: random.once_in(2),
+        compacts: random.once_in(3),
+        is_secured: random.once_in(4),
+        expires: !has_default_times,
+        stamps_records: random.once_in(3),
+        has_default_times,
+        settings: settings.leak(),
+        ..Layout::default()
+    }
+}

@@ -1,0 +1,102 @@
+//! The producers of a topic. They record each request and its outcome in the model.
+
+use std::time::Duration;
+
+use protocol::batch::{BatchBuilder, BatchOptions};
+use protocol::{ErrorCode, Records};
+
+use super::Topic;
+use super::model::Record;
+use crate::sim::client::{produce_request, produced};
+use crate::sim::transactions::producer::{Library, Producer};
+
+const WRITTEN: &str = "a batch with repeated keys was acknowledged";
+const COMMITTED: &str = "a transaction was committed";
+const ABORTED: &str = "a transaction was aborted";
+pub(super) const EVENTS: [&str; 3] = [WRITTEN, COMMITTED, ABORTED];
+
+/// More than any retention and any jump of a clock.
+const LATENESS_MS: i64 = 365 * 86_400_000;
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Topic {
+    /// Sends each batch once.
+    pub(super) async fn write_keys(self) {
+        while !self.client.is_stopped() {
+            self.client.pause_up_to(150).await;
+            let index = self.some_partition();
+            let Some((leader, id)) = self.client.leader(self.name, index).await else { continue };
+            let is_late = self.client.below(100) < self.mix.late_percent;
+            let timestamp = self.client.wall_ms() - if is_late { LATENESS_MS } else { 0 };
+            let records: Vec<Record> = (0..=self.client.below(3)).map(|_| self.some_record()).collect();
+            let mut batch = BatchBuilder::new(BatchOptions::default());
+            for Record { key, value } in &records {
+                batch.append(timestamp, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
+            }
+            let request = produce_request((self.name, id), index, Records::from(batch.finish().to_bytes()));
+            let outcome = leader.call(&request).await.ok().as_ref().and_then(produced);
+            let mut model = self.model.lock();
+            let partition = model.partition(id, index);
+            match outcome {
+                Some((ErrorCode::None, first)) => {
+                    partition.late.extend((first..).take(records.len()).filter(|_| is_late));
+                    partition.acknowledged.extend((first..).zip(records));
+                    self.count(WRITTEN);
+                }
+                Some((ErrorCode::NotEnoughReplicas | ErrorCode::InvalidTimestamp, _)) => {}
+                _ => partition.doubtful.extend(records),
+            }
+        }
+    }
+
+    /// Some keys are frequent. Others are so rare that their last record is in an old segment.
+    fn some_record(&self) -> Record {
+        let key = self.client.below(2 << self.client.below(7)).to_string();
+        Record { key, value: (self.client.below(5) > 0).then(|| self.unique_value()) }
+    }
+
+    fn unique_value(&self) -> String {
+        format!("{:x}", self.client.below(u64::MAX))
+    }
+
+    pub(super) async fn write_transactions(self) {
+        while !self.client.is_stopped() {
+            let id = self.model.lock().id;
+            if let Ok(mut producer) =
+                Producer::init(&self.endpoints, self.name, Library::Java, TRANSACTION_TIMEOUT).await
+            {
+                producer.delivery_timeout = TRANSACTION_TIMEOUT / 2;
+                // A producer remembers the id of the topic.
+                while !self.client.is_stopped()
+                    && self.model.lock().id == id
+                    && self.transact(&mut producer).await.is_ok()
+                {
+                    self.client.pause_up_to(600).await;
+                }
+            }
+            self.client.pause_up_to(600).await;
+        }
+    }
+
+    async fn transact(&self, producer: &mut Producer) -> Result<(), ErrorCode> {
+        let id = self.model.lock().id;
+        let values = vec![self.unique_value(), self.unique_value()];
+        producer.begin().await?;
+        let written = producer.send(self.name, &[(self.some_partition(), values.clone())].into()).await?;
+        self.client.pause_up_to(400).await;
+        if self.client.below(2) == 0 {
+            return producer.end(false).await.map(|()| self.count(ABORTED));
+        }
+        self.model.lock().committable.extend(values);
+        producer.end(true).await?;
+        self.count(COMMITTED);
+        let mut model = self.model.lock();
+        if let Some(id) = id.filter(|id| producer.topic_ids().all(|used| used == *id)) {
+            for one in written {
+                let record = Record { key: one.value.clone(), value: Some(one.value) };
+                model.partition(id, one.partition).acknowledged.push((one.offset, record));
+            }
+        }
+        Ok(())
+    }
+}
