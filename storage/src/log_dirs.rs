@@ -168,6 +168,28 @@ pub struct FoundLogs {
     pub unfinished: Vec<((String, i32), PathBuf)>,
 }
 
+impl Checkpoints {
+    /// The logs with records whose directories have disappeared from the log dir at `path`.
+    fn missing_logs(&self, fs: &Fs, path: &Path) -> io::Result<BTreeSet<(String, i32)>> {
+        let is_missing = |log: &&(String, i32)| {
+            let start = self.log_starts.get(log, None);
+            let mut witness = path.join(format!("{}-{}", log.0, log.1));
+            // A power failure can empty the directory of a log that was never flushed.
+            if self.recovery_points.get(log, None) > start {
+                witness.push(crate::partition_metadata::NAME);
+            }
+            self.high_watermarks.get(log, None) > start && !fs.exists(&witness)
+        };
+        let mut missing: BTreeSet<_> =
+            self.high_watermarks.offsets.keys().filter(is_missing).cloned().collect();
+        // The broker may have crashed between a deletion and the next checkpoint.
+        for deleted in fs.list(path)?.iter().filter_map(|name| parse_marked_dir(name, DELETED)) {
+            missing.remove(&deleted);
+        }
+        Ok(missing)
+    }
+}
+
 impl LogDir {
     /// Locks a log dir and reads its metadata. Creates a new one with `new_directory_id` if needed.
     ///
@@ -211,18 +233,8 @@ impl LogDir {
             high_watermarks: OffsetCheckpoint::read(fs, &path.join(HIGH_WATERMARKS)).map_err(io)?,
             cleaned: OffsetCheckpoint::read(fs, &path.join(CLEANED)).map_err(io)?,
         };
-        let is_missing = |(log, end): &(&(String, i32), &i64)| {
-            let start = checkpoints.log_starts.get(log, None);
-            let dir = path.join(format!("{}-{}", log.0, log.1));
-            // A power failure can empty the directory of a log that was never flushed.
-            let was_flushed = checkpoints.recovery_points.get(log, None) > start;
-            **end > start
-                && !fs.exists(&if was_flushed { dir.join(crate::partition_metadata::NAME) } else { dir })
-        };
-        let missing =
-            checkpoints.high_watermarks.offsets.iter().filter(is_missing).map(|(log, _)| log.clone());
         Ok(LogDir {
-            missing: missing.collect(),
+            missing: checkpoints.missing_logs(fs, path).map_err(io)?,
             was_changed: was_closed && clean.is_none(),
             path: path.to_owned(),
             directory_id: meta.directory_id,
@@ -262,8 +274,9 @@ impl LogDir {
     }
 
     /// Whether the directory of a log with records was gone at the start.
-    pub fn has_lost(&self, topic: &str, partition: i32) -> bool {
+    pub fn has_lost(&self, topic: &str, partition: i32, topic_id: Uuid) -> bool {
         self.missing.contains(&(topic.to_owned(), partition))
+            && self.checkpoint(topic, partition, Some(topic_id)).high_watermark > 0
     }
 
     /// False if Kafka or an earlier release has written a checkpoint.

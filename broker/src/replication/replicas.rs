@@ -445,7 +445,9 @@ impl Replicas {
         for partition in
             self.all().into_iter().filter(|partition| partition.offsets().log_end == Offset::ZERO)
         {
-            let has_lost = |dir: &Arc<Dir>| dir.files.has_lost(&partition.topic, partition.id.partition);
+            let has_lost = |dir: &Arc<Dir>| {
+                dir.files.has_lost(&partition.topic, partition.id.partition, partition.id.topic_id)
+            };
             if self.log_dirs.all().any(has_lost) {
                 partition.note_lost_log();
             }
