@@ -120,12 +120,22 @@ pub struct Layout {
     pub is_secured: bool,
     /// All time-outs and intervals have their defaults.
     pub has_default_times: bool,
+    /// Only `broker.session.timeout.ms` has its default.
+    pub has_default_session: bool,
     /// Broker settings that override all others.
     /// `{id}` in a value becomes the broker's id.
     pub settings: &'static [(&'static str, &'static str)],
 }
 
 impl Layout {
+    fn session_timeout(&self) -> Duration {
+        if self.has_default_times || self.has_default_session {
+            DEFAULT_SESSION_TIMEOUT
+        } else {
+            SESSION_TIMEOUT
+        }
+    }
+
     fn metadata_dir(&self) -> &'static Path {
         Path::new(if self.is_combined { "/metadata" } else { "/data" })
     }
@@ -412,11 +422,7 @@ impl Cluster {
             listeners: vec![listen],
             metadata_dir: self.layout.metadata_dir().to_owned(),
             cluster_id: Some(self.site.cluster_id.into()),
-            session_timeout: if self.layout.has_default_times {
-                DEFAULT_SESSION_TIMEOUT
-            } else {
-                SESSION_TIMEOUT
-            },
+            session_timeout: self.layout.session_timeout(),
             properties: std::iter::once(min_isr).chain(secured).chain(tiered).chain(shared).collect(),
             text_fetcher: None,
             auditor: None,

@@ -40,7 +40,7 @@ pub fn read_files(fs: &Fs, dir: &Path) -> Files {
 }
 
 /// The extension of a file, or its name if it has none.
-fn file_type(path: &str) -> &str {
+pub fn file_type(path: &str) -> &str {
     path.rsplit(['/', '.']).next().unwrap()
 }
 
@@ -67,7 +67,9 @@ impl Harm {
         let mut content = files[&path].clone();
         let older = older.get(&path).filter(|older| **older != content);
         let mut kinds = vec![Kind::Deleted];
-        kinds.extend([Kind::FlippedBit, Kind::Shortened].iter().filter(|_| !content.is_empty()));
+        kinds.extend(
+            [Kind::FlippedBit, Kind::FlippedBit, Kind::Shortened].iter().filter(|_| !content.is_empty()),
+        );
         kinds.extend(older.map(|_| Kind::OlderVersion));
         let kind = random.one_of(&kinds);
         match kind {

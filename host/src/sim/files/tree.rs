@@ -288,7 +288,11 @@ impl Tree {
             dir.now.values().chain(dir.durable.values()).copied().chain(pending).collect()
         });
         self.inodes.retain(|id, inode| match inode {
-            Inode::File(file) => kept.contains(id) || running && file.is_open(),
+            Inode::File(file) => {
+                // A crash closes all files, also those of objects that the test still holds.
+                file.openings.retain(|_| running);
+                kept.contains(id) || file.is_open()
+            }
             Inode::Dir(_) => kept.contains(id),
         });
         self.removals = 0;

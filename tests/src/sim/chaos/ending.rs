@@ -1,7 +1,7 @@
 //! The end of a cluster's life: restarts of all nodes, first without and then with damaged files, and the deletion of
 //! its topics.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -14,22 +14,15 @@ use crate::sim::harm::{self, Files, Harm};
 use crate::sim::invariants::in_sync;
 use crate::sim::life;
 
-const RESTARTS_WITH_DAMAGE: usize = 2;
-
 impl Chaos {
     /// Returns the first broken promise. The writers must have ended.
     pub(super) fn check_ending(&mut self) -> Result<(), String> {
         self.audit()?;
         self.check_descriptors()?;
-        self.restart_all(None);
-        self.audit()
-            .and_then(|()| self.check_no_alarm())
-            .map_err(|fault| format!("{fault}, after a restart"))?;
-        // The files of one broker, so that the others stay intact.
-        let victim = self.a_broker();
-        for _ in 0..RESTARTS_WITH_DAMAGE {
-            let harms = self.restart_all(Some(victim));
-            self.audit().map_err(|fault| format!("{fault}, after damage on {victim}: {harms:?}"))?;
+        for has_damage in [false, true, true] {
+            let harms = self.restart_all(has_damage);
+            let checked = self.audit().and_then(|()| self.check_no_alarm());
+            checked.map_err(|fault| format!("{fault}, after a restart with the damage {harms:?}"))?;
         }
         self.delete_topics()?;
         self.check_descriptors()
@@ -50,7 +43,7 @@ impl Chaos {
         faults.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// No broker may report damage before the run has damaged a file.
+    /// No broker may report damaged records, because the run damages none.
     pub(super) fn check_no_alarm(&self) -> Result<(), String> {
         for (id, broker) in self.cluster.live_brokers() {
             for dir in broker.log_dirs.all().map(|dir| dir.files.path()) {
@@ -62,8 +55,8 @@ impl Chaos {
         Ok(())
     }
 
-    /// Returns the damage that it has done to the victim's files meanwhile.
-    fn restart_all(&mut self, victim: Option<i32>) -> Vec<String> {
+    /// Returns the damage that it has done meanwhile.
+    fn restart_all(&mut self, has_damage: bool) -> Vec<String> {
         let ids: Vec<i32> = self.cluster.machines().map(|(id, _)| *id).collect();
         let is_clean = self.below(2) == 0;
         tracing::info!(is_clean, "{:?} all nodes restart", self.cluster.world.now());
@@ -74,12 +67,17 @@ impl Chaos {
         ids.iter().for_each(|id| _ = self.crash(*id, CrashKind::Process));
         self.stopped.down.clear();
         ids.iter().for_each(|id| drop(self.cluster.machine(*id).restart()));
-        let random = Random::new(self.cluster.world.random());
-        let harms = victim.map(|id| self.on_disk(id, |fs| harm_each_log(fs, random)));
+        let mut harms = Vec::new();
+        for (id, _) in self.cluster.brokers.iter().filter(|_| has_damage) {
+            let random = Random::new(self.cluster.world.random());
+            harms.extend(
+                self.on_disk(*id, |fs| harm_each_log(fs, random)).iter().map(|harm| format!("{id}: {harm}")),
+            );
+        }
         ids.iter().for_each(|id| self.cluster.run(*id));
         // Retention runs in this time.
         self.let_pass(3 * SECOND);
-        harms.unwrap_or_default()
+        harms
     }
 
     fn on_disk<T: Send + 'static>(&self, id: i32, job: impl FnOnce(&Fs) -> T + Send + 'static) -> T {
@@ -101,6 +99,10 @@ impl Chaos {
     }
 
     fn check_descriptors(&mut self) -> Result<(), String> {
+        // The bounded cache of downloaded blocks consists of such files.
+        if self.cluster.is_tiered() {
+            return Ok(());
+        }
         let leaking = |chaos: &Chaos| {
             let machines = chaos.cluster.machines().filter(|(_, machine)| machine.open_removed_files() > 0);
             machines.map(|(id, _)| format!("descriptors pile up: {id} keeps removed files open")).collect()
@@ -120,20 +122,19 @@ fn logs_of_life(fs: &Fs) -> Vec<String> {
     logs
 }
 
-/// Harms one file of each log, other than a segment. No repair and no second copy is then needed.
+/// Harms all files of one type in each log, other than segments. No repair and no second copy is then needed.
 fn harm_each_log(fs: &Fs, mut random: Random) -> Vec<String> {
     let mut harms = Vec::new();
     for log in logs_of_life(fs) {
-        let mut files: Files = harm::read_files(fs, Path::new(&log));
-        files.retain(|path, content| {
-            !path.contains(".log")
-                && !path.ends_with(".deleted")
-                && (!content.is_empty() || random.once_in(4))
-        });
-        if !files.is_empty() {
-            let harm = Harm::choose(&mut random, &files, &BTreeMap::new());
+        let mut files = harm::read_files(fs, Path::new(&log));
+        // An empty file can only disappear, so it is chosen less often.
+        files.retain(|path, content| !path.contains(".log") && (!content.is_empty() || random.once_in(4)));
+        let types = BTreeSet::from_iter(files.keys().map(|path| harm::file_type(path)));
+        let chosen = types.iter().nth(random.below(types.len().max(1)));
+        for (path, content) in files.iter().filter(|(path, _)| Some(&harm::file_type(path)) == chosen) {
+            let harm = Harm::choose(&mut random, &[(path.clone(), content.clone())].into(), &Files::new());
             harm.apply(fs);
-            harms.push(format!("{:?} {}", harm.kind, harm.path));
+            harms.push(format!("{:?} {path}", harm.kind));
         }
     }
     harms

@@ -262,7 +262,7 @@ impl Chaos {
     }
 
     /// One job of each broker stops after a few more steps, until the next such fault or the end of all faults.
-    fn delay_job(&mut self) -> bool {
+    pub(super) fn delay_job(&mut self) -> bool {
         for (id, _) in self.cluster.live_brokers().iter().filter(|(_, broker)| broker.is_ready()) {
             let machine = self.cluster.machine(*id);
             let job = JOBS[self.below(1 + self.below(JOBS.len() as u64)) as usize];

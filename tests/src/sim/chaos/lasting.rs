@@ -26,9 +26,7 @@ pub(super) const FAULTS: [(&str, Strike); 7] = [
         chaos.block_incoming(id, &[CONTROLLER_PORT])
     }),
     ("no node could connect to a broker's port", |chaos, id| chaos.block_incoming(id, &[BROKER_PORT])),
-    ("no node could connect to a machine", |chaos, id| {
-        chaos.block_incoming(id, &[BROKER_PORT, CONTROLLER_PORT])
-    }),
+    ("no node could connect to a machine", Chaos::block_machine),
     ("a machine could connect to no node", Chaos::block_outgoing),
     ("only clients reached a machine", |chaos, id| assert!(chaos.isolate(id))),
     ("a machine stayed paused", |chaos, id| _ = chaos.pause(id)),
@@ -42,13 +40,12 @@ impl Chaos {
     /// Returns the broken promise. The fault lasts until `heal`.
     pub(super) fn check_progress(&mut self) -> Option<String> {
         // Sessions expire and ISRs shrink before the first attempt, so that a success is not just early.
-        let (effect_time, limit) = match self.cluster.layout.has_default_times {
-            true => (12 * SECOND, 60 * SECOND),
-            false => (4 * SECOND, 20 * SECOND),
-        };
+        let effect_time = self.cluster.layout.session_timeout() + 2 * SECOND;
+        let limit = SECOND * if self.cluster.layout.has_default_times { 60 } else { 20 };
         let id = if self.below(2) == 0 { self.cluster.active_controller() } else { self.a_broker() };
         let (name, strike) = FAULTS[self.below(FAULTS.len() as u64) as usize];
         tracing::info!("{:?} {name}: {id}", self.cluster.world.now());
+        self.delay_job();
         strike(self, id);
         *self.struck.entry(name).or_default() += 1;
         self.let_pass(effect_time);
@@ -76,6 +73,16 @@ impl Chaos {
                 self.cluster.world.block_port(other, self.cluster.machine(id), *port, firewall);
             }
         }
+    }
+
+    fn block_machine(&mut self, id: i32) {
+        self.block_incoming(id, &[CONTROLLER_PORT]);
+        // With a shorter session than the manual demands, an active controller fences the other brokers before it is
+        // replaced. They can then return to the ISRs only through its broker.
+        if self.cluster.layout.session_timeout() < 8 * SECOND {
+            self.let_pass(8 * SECOND);
+        }
+        self.block_incoming(id, &[BROKER_PORT]);
     }
 
     fn block_outgoing(&mut self, id: i32) {

@@ -100,6 +100,7 @@ fn draw_layout(random: &mut Random, is_tiered: bool) -> Layout {
         expires: !has_default_times,
         stamps_records: random.once_in(3),
         has_default_times,
+        has_default_session: random.once_in(3),
         settings: settings.leak(),
         ..Layout::default()
     }
