@@ -45,6 +45,8 @@ impl Chaos {
         let id = if self.below(2) == 0 { self.cluster.active_controller() } else { self.a_broker() };
         let (name, strike) = FAULTS[self.below(FAULTS.len() as u64) as usize];
         tracing::info!("{:?} {name}: {id}", self.cluster.world.now());
+        // It would return the leadership to an unreachable broker within a second.
+        self.cluster.world.driver().delay_tasks("elector", 0);
         self.delay_job();
         strike(self, id);
         *self.struck.entry(name).or_default() += 1;
@@ -54,6 +56,7 @@ impl Chaos {
             join_all((0..PARTITIONS).map(|index| write(endpoints.connect().client, id, index))).await;
             change_metadata(endpoints.connect().client).await;
         });
+        self.cluster.world.driver().end_delay();
         let state = in_sync::lacking(&self.cluster).into_iter().filter(|line| line.starts_with(TOPIC));
         progress.err().map(|_| format!("no progress while {name} ({id}): {:#?}", state.collect::<Vec<_>>()))
     }
