@@ -181,7 +181,7 @@ impl TxnIndex {
 
     /// Adds the transactions that overlap `offsets` to `found`. Returns true if later segments have none.
     ///
-    /// Like a removed file, a changed one fails with `NotFound` until `Log::restore_txn_indexes` has rebuilt it.
+    /// Like a removed file, a changed one fails with `NotFound`.
     pub(crate) fn search(
         &self,
         fs: &Fs,

@@ -73,7 +73,7 @@ impl Log {
     }
 
     fn only_records(
-        &self,
+        &mut self,
         fs: &Fs,
         from: Offset,
         mut list: BatchList,

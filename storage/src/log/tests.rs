@@ -365,9 +365,9 @@ fn producers_and_transactions_survive_clean_and_unclean_restarts() {
         let abort = end_transaction_batch(false, ProducerId(9), 0, 3, 1);
         log.append_own(fs, abort, LeaderEpoch(0), 1, &config).expect("appended");
         append(&mut log, fs, &idempotent(40, true), &config);
-        let aborted = log.aborted_transactions(fs, Offset(0), Offset(42)).expect("read");
+        let aborted = log.search_txn_indexes(fs, Offset(0), Offset(42)).expect("read");
         assert_eq!(aborted.iter().map(|t| (t.first_offset, t.last_offset)).collect::<Vec<_>>(), [(0, 40)]);
-        assert_eq!(log.aborted_transactions(fs, Offset(41), Offset(42)).expect("read"), []);
+        assert_eq!(log.search_txn_indexes(fs, Offset(41), Offset(42)).expect("read"), []);
         for round in 0..4 {
             if round % 2 == 0 {
                 log.close(fs).expect("closed");
@@ -376,7 +376,7 @@ fn producers_and_transactions_survive_clean_and_unclean_restarts() {
             log.set_high_watermark(Offset(42));
             assert_eq!(log.last_stable_offset().0, 41, "round {round}");
             assert_eq!(
-                log.aborted_transactions(fs, Offset(0), Offset(42)).expect("read").len(),
+                log.search_txn_indexes(fs, Offset(0), Offset(42)).expect("read").len(),
                 1,
                 "round {round}"
             );

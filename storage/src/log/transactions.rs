@@ -89,11 +89,24 @@ impl Log {
         Ok(())
     }
 
-    /// The aborted transactions that overlap `from..to`.
+    /// The aborted transactions that overlap `from..to`. It rebuilds an index that has disappeared or changed.
     ///
     /// # Errors
     /// When an index cannot be read.
     pub fn aborted_transactions(
+        &mut self,
+        fs: &Fs,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Vec<AbortedTransaction>> {
+        match self.search_txn_indexes(fs, from, to) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.restore_txn_indexes(fs)?,
+            found => return found,
+        }
+        self.search_txn_indexes(fs, from, to)
+    }
+
+    pub(super) fn search_txn_indexes(
         &self,
         fs: &Fs,
         from: Offset,

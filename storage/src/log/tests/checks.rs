@@ -108,7 +108,7 @@ fn check_producers(fs: &Fs, log: &Log, model: &Model) -> io::Result<()> {
         }
     }
     let whole: Vec<_> = aborted.iter().filter(|t| t.first_offset >= model.log_start).collect();
-    let found = log.aborted_transactions(fs, log.log_start_offset(), log.log_end_offset())?;
+    let found = log.search_txn_indexes(fs, log.log_start_offset(), log.log_end_offset())?;
     let keys = |t: &crate::AbortedTransaction| (t.producer_id, t.first_offset, t.last_offset);
     for expected in whole {
         assert!(found.iter().any(|t| keys(t) == keys(expected)), "{expected:?} is in {found:?}");

@@ -263,7 +263,7 @@ fn read_records(fs: &Fs, log: &mut Log) -> io::Result<Vec<(Batch, Vec<Record>)>>
 
 /// The records that a read_committed client returns. It skips the transactions that are listed as aborted.
 fn committed(fs: &Fs, log: &Log, read: &[(Batch, Vec<Record>)]) -> io::Result<Vec<i64>> {
-    let mut aborted = log.aborted_transactions(fs, log.log_start_offset(), log.log_end_offset())?;
+    let mut aborted = log.search_txn_indexes(fs, log.log_start_offset(), log.log_end_offset())?;
     aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let (mut open, mut shown) = (BTreeSet::new(), Vec::new());
     for (batch, records) in read {

@@ -137,7 +137,7 @@ fn a_damaged_transaction_index_is_rebuilt_even_after_another_crash() {
         let opened = |fs: &Fs| -> usize {
             let files = LogFiles { recovery_point: 4, ..files(false) };
             let Ok(log) = Log::open(fs, &files, &LogConfig::default(), 0) else { return 0 };
-            log.aborted_transactions(fs, Offset(0), Offset(4)).map_or(0, |aborted| aborted.len())
+            log.search_txn_indexes(fs, Offset(0), Offset(4)).map_or(0, |aborted| aborted.len())
         };
         run(|fs| {
             with_damaged_txn_index(fs);
@@ -183,4 +183,27 @@ fn the_checksum_of_a_synced_transaction_index_survives_a_power_failure() {
             node.restart();
         }
     }
+}
+
+#[test]
+fn a_log_is_not_lost_if_it_was_deleted_or_never_flushed() {
+    on_disk(|fs| {
+        let open = || LogDir::open(fs, Path::new("/d"), "c", 1, Uuid(500)).expect("it opens");
+        let checkpoint = |recovery_point| crate::LogCheckpoint {
+            topic_id: Some(Uuid(1)),
+            recovery_point,
+            log_start_offset: 0,
+            high_watermark: 9,
+            cleaned_to: 0,
+        };
+        let logs = [("gone", 0), ("emptied", 9), ("unflushed", 0), ("deleted", 9)];
+        let stored = logs.map(|(name, flushed)| ((name.to_owned(), 0), checkpoint(flushed)));
+        open().write_checkpoints(fs, &stored.into(), &crate::CheckpointKind::ALL).expect("written");
+        for name in ["emptied-0", "unflushed-0", &format!("deleted-0.{:032x}-delete", 7)] {
+            fs.create_dir_all(&Path::new("/d").join(name)).expect("created");
+        }
+        let dir = open();
+        assert_eq!(logs.map(|(name, _)| dir.has_lost(name, 0, Uuid(1))), [true, true, false, false]);
+        assert!(!dir.has_lost("gone", 0, Uuid(2)), "a later topic of the same name");
+    });
 }

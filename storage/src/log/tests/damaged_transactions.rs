@@ -28,7 +28,7 @@ pub(super) fn write_transactions(fs: &Fs) -> Log {
 }
 
 pub(super) fn aborted(fs: &Fs, log: &Log) -> Vec<(i64, i64, i64)> {
-    let all = log.aborted_transactions(fs, Offset(0), Offset(8)).expect("read");
+    let all = log.search_txn_indexes(fs, Offset(0), Offset(8)).expect("read");
     all.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset)).collect()
 }
 

@@ -57,8 +57,8 @@ fn an_open_log_never_uses_a_damaged_transaction_index() {
     on_disk(|fs| {
         let mut log = write_transactions(fs);
         with_each_bit_flipped(fs, &log.segments[0].txn_index.path(), |bit| {
-            assert!(log.aborted_transactions(fs, Offset(0), Offset(8)).is_err(), "bit {bit}");
-            log.restore_txn_indexes(fs).expect("rebuilt");
+            assert!(log.search_txn_indexes(fs, Offset(0), Offset(8)).is_err(), "bit {bit}");
+            assert_eq!(log.aborted_transactions(fs, Offset(0), Offset(8)).expect("rebuilt").len(), 2);
             assert_eq!(aborted(fs, &log), [(9, 2, 3), (9, 6, 7)], "bit {bit}");
         });
     });

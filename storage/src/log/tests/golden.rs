@@ -88,7 +88,7 @@ pub(super) fn agrees(fs: &Fs, log: &mut Log, dump: &Dump, what: &str) {
     assert_eq!(found.iter().map(summarize).collect::<Vec<_>>(), dump.batches, "{what}");
     let end = dump.batches.last().expect("batches").1 + 1;
     assert_eq!(log.log_end_offset().0, end, "{what}");
-    let aborted = log.aborted_transactions(fs, Offset(0), Offset(end)).expect("read");
+    let aborted = log.search_txn_indexes(fs, Offset(0), Offset(end)).expect("read");
     assert_eq!(aborted, dump.aborted, "{what}");
     for (offset, last, _) in &dump.batches {
         let limits = ReadLimits { upper: Offset(end), bytes_max: 1, at_least_one: true };

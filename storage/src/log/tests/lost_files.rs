@@ -240,7 +240,7 @@ fn write_transactions(fs: &Fs, name: &str, commits: fn(i32) -> bool) -> Vec<(i64
 }
 
 fn aborts(fs: &Fs, log: &Log) -> Vec<(i64, i64)> {
-    let all = log.aborted_transactions(fs, Offset(0), log.log_end_offset()).expect("read");
+    let all = log.search_txn_indexes(fs, Offset(0), log.log_end_offset()).expect("read");
     all.iter().map(|one| (one.first_offset, one.last_offset)).collect()
 }
 

@@ -154,7 +154,7 @@ fn a_repaired_marker_ends_the_transaction_that_recovery_left_open() {
         let patch = patch(fs, &mut log, &mut [source], false);
         assert!(apply(fs, &mut log, patch).expect("written"));
         assert_eq!(log.last_stable_offset(), Offset(4));
-        assert_eq!(log.aborted_transactions(fs, Offset(0), Offset(4)).expect("read").len(), 1);
+        assert_eq!(log.search_txn_indexes(fs, Offset(0), Offset(4)).expect("read").len(), 1);
     });
 }
 

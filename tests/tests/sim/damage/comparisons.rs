@@ -52,6 +52,14 @@ impl Case {
         findings.map(|d| format!("{} {}-{}: {}", d.state, d.first_offset, d.last_offset, d.detail)).collect()
     }
 
+    /// Leaves the machine up, without its program.
+    fn shut_down(&self, id: i32) {
+        let broker = self.cluster.live_brokers()[&id].clone();
+        self.run(self.cluster.machine(id).host().spawn("stop", async move { broker.stop().await })).unwrap();
+        self.cluster.crash(id, CrashKind::Process);
+        self.cluster.machine(id).restart();
+    }
+
     fn offsets(&self, broker: i32) -> Vec<i64> {
         self.places_in(broker, "t-0").into_keys().collect()
     }
@@ -148,7 +156,14 @@ fn a_wrong_list_of_aborted_transactions_is_reported_until_it_is_corrected() {
     assert_eq!(case.compare(11), [""; 0]);
     let index = case.places(12)[&3].0.with_extension("txnindex");
     // The last byte of the producer id.
-    case.flip(12, &(index, 0..0), 9);
+    case.flip(12, &(index.clone(), 0..0), 9);
+    assert_eq!(case.compare(11), [""; 0], "its checksum shows the damage");
+    case.shut_down(12);
+    case.flip(12, &(index.clone(), 0..0), 9);
+    // Kafka writes no checksum.
+    case.on_disk(12, move |fs| fs.remove_file(&index.with_extension("txncrc")).unwrap());
+    case.cluster.run(12);
+    case.cluster.world.run_for(5 * SECOND);
     assert_eq!(case.compare(11), [format!("{DIFFERENT} 2-2: broker 12 has other aborted transactions")]);
     assert_eq!(case.request_repair(12, VERIFY), Ok(vec![]));
     assert_eq!(case.compare(11), [""; 0]);
@@ -248,11 +263,8 @@ fn a_compacted_replica_whose_files_have_changed_since_its_shutdown_compares_itse
     case.overwrite(1);
     case.write(16);
     case.cluster.world.run_for(5 * SECOND);
-    let ((path, place), broker) =
-        (case.places_in(12, "t-0")[&3].clone(), case.cluster.live_brokers()[&12].clone());
-    case.run(case.cluster.machine(12).host().spawn("stop", async move { broker.stop().await })).unwrap();
-    case.cluster.crash(12, CrashKind::Process);
-    case.cluster.machine(12).restart();
+    let (path, place) = case.places_in(12, "t-0")[&3].clone();
+    case.shut_down(12);
     case.on_disk(12, move |fs| {
         let mut bytes = fs.read_to_end(&path).unwrap();
         bytes.drain(place.start as usize..place.end as usize);
@@ -282,4 +294,21 @@ fn an_offset_that_has_moved_within_a_compacted_gap_is_corrected() {
         assert_eq!(case.compare(12), [format!("{REPAIRED} 2-2: the record had the offset {wrong}")]);
         assert_eq!(case.run(equal_logs::check(&case.cluster)), [""; 0]);
     }
+}
+
+#[test]
+fn a_lost_segment_is_repaired_after_the_topic_has_stopped_being_compacted() {
+    let mut case = three_brokers(&[CHECKPOINTS], true);
+    case.write(8);
+    case.overwrite(1);
+    case.write(16);
+    case.cluster.world.run_for(5 * SECOND);
+    case.configure((tests::sim::tiered::requests::OF_TOPIC, TOPIC), "cleanup.policy", "delete");
+    let (path, _) = case.places_in(12, "t-0")[&0].clone();
+    case.shut_down(12);
+    case.on_disk(12, move |fs| fs.remove_file(&path).unwrap());
+    case.cluster.run(12);
+    case.cluster.world.run_for(15 * SECOND);
+    assert!(!case.offsets(11).contains(&1), "compaction has left a gap");
+    assert_eq!(case.offsets(12), case.offsets(11));
 }
