@@ -136,3 +136,34 @@ fn log_outcomes(node: &Node, outcomes: Vec<RecoveryOutcome>) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::Uuid;
+    use protocol::messages::{PartitionRecord, TopicRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_partition_names_the_eligible_leader_that_it_waits_for() {
+        let topic_id = Uuid(1);
+        let topic = TopicRecord { name: "t".into(), topic_id, ..Default::default() };
+        let partition = PartitionRecord {
+            topic_id,
+            replicas: vec![1, 2, 3],
+            leader: -1,
+            leader_epoch: 0,
+            eligible_leader_replicas: Some(vec![3]),
+            ..Default::default()
+        };
+        let image = Image::default().with(&[topic.into(), partition.into()]);
+        let mut reports = Reports::default();
+        reports.replace(&image, (1, 1), vec![ReplicaLog { topic_id, ..Default::default() }]);
+        for waited in [Duration::ZERO, WARN_AFTER] {
+            assert_eq!(
+                reports.blocked(&image, Instant::from_start(waited)),
+                [RecoveryOutcome::Waiting { brokers: vec![3], waited }]
+            );
+        }
+    }
+}

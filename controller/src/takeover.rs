@@ -1,7 +1,7 @@
 //! Replaces an active controller that most brokers cannot reach.
 //!
 //! Raft only shows that the leader can connect to the other voters. Brokers need the opposite direction. A broker that
-//! gets no response tries the other controllers, and tells them how long it has waited. A voter starts an election if
+//! gets no response tries the other controllers, and reports how long it has waited. A voter starts an election if
 //! more brokers are stranded in this way than the active controller still serves.
 //!
 //! **Invariant:** the candidate is reachable for more brokers than the leader, so two voters do not take turns. Dead

@@ -266,7 +266,7 @@ impl Node {
                 };
                 nodes.retain(|id, _| id.node != back.node || *id == back);
                 if !voters.contains(&back) {
-                    // After a failover, the vacancy tells the next leader to take the second step.
+                    // After a failover, the vacancy makes the next leader take the second step.
                     nodes.insert(RaftId::vacancy(back.node), address);
                 }
                 Ok(Some(members(voters, nodes)))

@@ -68,17 +68,19 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
 
 /// Makes a client ask another broker for the leaders that this one may no longer be.
 fn send_elsewhere(broker: &Broker, cx: &Context, topics: &mut [MetadataResponseTopic]) {
+    let mut is_any_deserted = false;
     for topic in topics {
         for partition in &mut topic.partitions {
             let id = PartitionId { topic_id: topic.topic_id, partition: partition.partition_index };
             if follower_checks::is_deserted(&broker.logs, id) {
                 partition.error_code = ErrorCode::LeaderNotAvailable.code();
                 partition.leader_id = metadata::NO_LEADER;
+                is_any_deserted = true;
             }
         }
     }
     // Clients prefer an open connection for metadata. Operators must still be able to examine this broker.
-    if !standby::is_weir(cx) {
+    if is_any_deserted && !standby::is_weir(cx) {
         cx.disconnect();
     }
 }

@@ -32,10 +32,8 @@ pub async fn run(logs: &LocalLogs, link: &ControllerLink, changes: &IsrChanges, 
         // One check proves nothing, because this process may have been paused.
         let earlier_suspects = std::mem::take(&mut suspects);
         let mut leaving = Vec::new();
-        let mut is_deserted = false;
         for partition in logs.replicas.all() {
             let silence = partition.follower_silence();
-            is_deserted |= silence > silence_max;
             if silence > interval && can_only_others_commit(logs, &partition) {
                 suspects.insert(partition.id);
                 if silence > silence_max + interval && earlier_suspects.contains(&partition.id) {
@@ -45,16 +43,27 @@ pub async fn run(logs: &LocalLogs, link: &ControllerLink, changes: &IsrChanges, 
                 changes.submit(&partition, change);
             }
         }
-        let has_controller = link.time_without_response() < silence_max + logs.config.heartbeat_interval;
-        lifecycle.set_cut_off(is_deserted && !has_controller);
-        if has_controller && !leaving.is_empty() {
+        if has_controller(logs, link) && !leaving.is_empty() {
             tracing::warn!(
                 partitions = leaving.len(),
                 "no follower fetches from this broker; other replicas take over. Check that its listeners are reachable"
             );
             leave_isrs(logs, link, leaving).await;
         }
+        if is_cut_off(logs, link) && !lifecycle.is_cut_off() {
+            // After a pause of this process, fetches are waiting unread.
+            logs.host.clock().sleep(IDLE_SILENCE_MAX).await;
+        }
+        lifecycle.set_cut_off(is_cut_off(logs, link));
     }
+}
+
+fn has_controller(logs: &LocalLogs, link: &ControllerLink) -> bool {
+    link.time_without_response() < silence_max(logs) + logs.config.heartbeat_interval
+}
+
+fn is_cut_off(logs: &LocalLogs, link: &ControllerLink) -> bool {
+    !has_controller(logs, link) && logs.replicas.all().iter().any(|partition| is_deserted(logs, partition.id))
 }
 
 /// Whether this broker leads a partition that no follower fetches. The partition may have another leader by now.

@@ -1,0 +1,90 @@
+//! The times that the manual states for unreachable nodes, and the faults after which no broker may give way.
+
+use std::time::Duration;
+
+use host::sim::{CrashKind, Firewall};
+use protocol::ErrorCode;
+use tests::sim::client::Client;
+use tests::sim::invariants::in_sync;
+use tests::sim::tiered::requests;
+use tests::sim::{Broken, Cluster, Layout};
+
+const SECOND: Duration = Duration::from_secs(1);
+const LEADER: i32 = 11;
+
+fn start() -> Cluster {
+    let layout = Layout { controllers: 3, brokers: 3, has_default_times: true, ..Layout::default() };
+    let cluster = Cluster::start(1, layout, Broken::default());
+    cluster.world.run_for(5 * SECOND);
+    let node = Client::new(cluster.world.host(), cluster.addresses()).any();
+    let create = async move { requests::create_topic(&node, "t", &[&[LEADER, 12, 13]], &[]).await };
+    cluster.world.block_on(5 * SECOND, create).unwrap().unwrap();
+    cluster.world.run_for(5 * SECOND);
+    cluster
+}
+
+fn block_port(cluster: &Cluster, id: i32, port: u16, firewall: Firewall) {
+    for (_, other) in cluster.machines() {
+        cluster.world.block_port(other, cluster.machine(id), port, firewall);
+    }
+}
+
+fn accepts_writes(cluster: &Cluster) -> bool {
+    let client = Client::new(cluster.world.host(), cluster.addresses());
+    let written = cluster.world.block_on(10 * SECOND, async move { client.produce("t", 0, "v").await });
+    matches!(written, Ok(Some((ErrorCode::None, _))))
+}
+
+fn is_ready(cluster: &Cluster) -> bool {
+    cluster.live_brokers()[&LEADER].is_ready()
+}
+
+#[test]
+fn an_unreachable_controller_is_replaced_before_it_fences_a_broker() {
+    for firewall in [Firewall::Drop, Firewall::Reject] {
+        let cluster = start();
+        let first = cluster.active_controller();
+        block_port(&cluster, first, 9093, firewall);
+        for _ in 0..200 {
+            cluster.world.run_for(SECOND / 10);
+            assert_eq!(in_sync::unready(&cluster), [""; 0], "{firewall:?}");
+        }
+        assert_ne!(cluster.active_controller(), first);
+    }
+}
+
+#[test]
+fn a_leader_that_no_follower_reaches_gives_way() {
+    let cluster = start();
+    block_port(&cluster, LEADER, 9092, Firewall::Drop);
+    assert!(!accepts_writes(&cluster));
+    cluster.world.run_for(45 * SECOND);
+    assert!(accepts_writes(&cluster));
+}
+
+#[test]
+fn a_leader_that_only_clients_reach_is_not_ready_until_it_has_contact_again() {
+    let cluster = start();
+    cluster.machines().for_each(|(_, other)| cluster.world.partition(other, cluster.machine(LEADER)));
+    cluster.world.run_for(45 * SECOND);
+    assert!(!is_ready(&cluster));
+    cluster.world.heal_all();
+    cluster.world.run_for(30 * SECOND);
+    assert!(is_ready(&cluster));
+}
+
+#[test]
+fn brokers_keep_serving_without_controllers_also_after_a_pause() {
+    let cluster = start();
+    cluster.controllers.iter().for_each(|(id, _)| cluster.crash(*id, CrashKind::Process));
+    for _ in 0..3 {
+        cluster.machine(LEADER).pause();
+        cluster.world.run_for(22 * SECOND);
+        cluster.machine(LEADER).resume();
+        for _ in 0..20 {
+            cluster.world.run_for(SECOND);
+            assert!(is_ready(&cluster));
+        }
+    }
+    assert!(accepts_writes(&cluster));
+}
