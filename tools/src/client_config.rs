@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use admin::client::ClientConfig;
 use node::settings;
-use protocol::bounds::CLIENT_CONNECT_TIMEOUT;
 use wire::client::{ClientSecurity, SecurityError, with_java_names, without_files};
 
 use crate::cli::Target;
 
 pub(crate) const BOOTSTRAP: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// For one attempt, so that a frozen broker does not delay the next one for long. Attempts continue until the time-out.
-const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// One attempt gets a quarter of the time-out, so that a frozen broker leaves time for the others, but at least this.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Reads the settings for a second cluster from a file, ignoring the command line.
 pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
@@ -51,7 +50,7 @@ pub(crate) fn with_values(target: &Target) -> Result<(ClientConfig, BTreeMap<Str
     let bootstrap =
         addresses(target.bootstrap.as_deref().or(file.bootstrap.as_deref()).unwrap_or(BOOTSTRAP))?;
     let timeout = target.timeout.or(file.timeout).unwrap_or(TIMEOUT);
-    let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
+    let connect_timeout = (timeout / 4).max(CONNECT_TIMEOUT_MIN).min(timeout);
     let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
     Ok((
         ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security },

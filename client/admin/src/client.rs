@@ -174,12 +174,24 @@ impl Client {
 
     /// The metadata of one topic. Waits for leader elections in progress.
     pub async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, AdminError> {
+        self.topic_with_leader_of(name, None).await
+    }
+
+    /// Like `topic`. If a partition is given, only that one needs a leader.
+    pub async fn topic_with_leader_of(
+        &self,
+        name: &str,
+        partition: Option<i32>,
+    ) -> Result<MetadataResponseTopic, AdminError> {
         let deadline = self.host.clock().now() + self.timeout;
         loop {
             let metadata = self.metadata(Some(&[name.to_owned()])).await?;
             let topic = metadata.topics.into_iter().next().unwrap_or_default();
             let error = ErrorCode::from_code(topic.error_code);
-            let leaderless = topic.partitions.iter().any(|p| p.leader_id < 0);
+            let leaderless = topic
+                .partitions
+                .iter()
+                .any(|p| p.leader_id < 0 && partition.is_none_or(|only| only == p.partition_index));
             if error == ErrorCode::None && !leaderless && !topic.partitions.is_empty() {
                 return Ok(topic);
             }

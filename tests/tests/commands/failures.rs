@@ -1,6 +1,6 @@
 //! Commands when a broker or their output fails.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::ops::Range;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -90,6 +90,34 @@ fn group_commands_wait_for_the_new_coordinator_when_the_old_one_is_killed() {
 }
 
 #[test]
+fn a_partition_without_a_leader_ends_consume_with_an_error_and_leaves_the_others_usable() {
+    let mut nodes = Node::cluster(3, &[CLUSTER_ID]);
+    nodes[0].create_replicated("replicated", &[]);
+    nodes[0].wait_for_leader("replicated", "three in sync", |(_, isr)| isr == 3);
+    stdout_of_success(nodes[0].weir(&["topic", "create", TOPIC, "-p", "3", "-r", "1"]));
+    let (leader, _) = nodes[0].wait_for_leader(TOPIC, "a leader", |(leader, _)| leader > 0);
+    let killed = nodes.iter().position(|node| node.id() == leader).unwrap();
+    let survivor = (killed + 1) % 3;
+    let bootstrap = nodes[survivor].bootstrap();
+    let produce = || {
+        stdout_of_success(
+            command(&bootstrap, &["produce", TOPIC, "-p", "1", "--value", "0"]).output().unwrap(),
+        )
+    };
+    produce();
+    let mut consume = weir_command(&bootstrap, "consume orders --from earliest");
+    let mut consumer = consume.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    consumer.stdout.as_mut().unwrap().read_exact(&mut [0; 2]).unwrap();
+    nodes[killed].kill();
+    WAIT.until("the consumer reports the failure", || consumer.try_wait().unwrap());
+    stderr_of_failure(consumer.wait_with_output().unwrap());
+
+    nodes[survivor].wait_for_leader("replicated", "the broker is fenced", |(_, isr)| isr == 2);
+    produce();
+    assert_eq!(stdout_of_success(consume_all(&nodes[survivor], &["-p", "1"]).output().unwrap()), "0\n0\n");
+}
+
+#[test]
 fn produce_fails_immediately_if_no_broker_was_ever_reachable() {
     let unreachable = format!("127.0.0.1:{}", free_port());
     let misconfigured = Node::start(&[&format!("advertised.listeners=PLAINTEXT://{unreachable}")]);
@@ -175,13 +203,13 @@ fn consume_succeeds_on_a_closed_pipe_and_leaves_the_records_to_the_next_run() {
     }
 }
 
-/// One attempt to connect takes at most five seconds.
+/// One attempt to connect takes six seconds here.
 #[test]
 fn the_timeout_option_also_covers_connecting() {
     let node = tests::process::Node::start(&[]);
     let pid = tests::process::Server::pid(&node);
     tests::process::signal(pid, "-STOP");
-    let mut command = tests::command::weir_command(&node.bootstrap(), "topic list --timeout 60");
+    let mut command = tests::command::weir_command(&node.bootstrap(), "topic list --timeout 24");
     let mut child = command.spawn().unwrap();
     let wait = tests::wait::Wait::up_to(std::time::Duration::from_secs(8));
     let has_ended = wait.try_until(|| child.try_wait().unwrap()).is_ok();

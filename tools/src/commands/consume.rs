@@ -42,7 +42,7 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     let mut partitions = Vec::new();
     let mut is_replicated = true;
     for name in &args.topics {
-        let topic = client.topic(name).await?;
+        let topic = client.topic_with_leader_of(name, args.partition).await?;
         let all: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
         if let Some(absent) = args.partition.filter(|one| !all.contains(one)) {
             return Err(no_such_partition(name, absent).into());
@@ -95,8 +95,8 @@ async fn without_group(
     }
     let mut printer = Printer::new(&client.host, args, decoder, expected);
     let mut result = Ok(());
-    while printer.left() > 0 && !consumer.is_all_paused() {
-        // After an error, the other partitions are still printed.
+    // After an error, the other partitions are still printed to their ends. Without ends, the error would never show.
+    while printer.left() > 0 && !consumer.is_all_paused() && (result.is_ok() || ends.is_some()) {
         match consumer.poll().await.map_err(to_message)? {
             Event::Records(mut records) => {
                 if let Err(error) = printer.print_all(&mut records).await {

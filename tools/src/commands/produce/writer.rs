@@ -34,7 +34,7 @@ pub(super) struct Writer<'a> {
 impl<'a> Writer<'a> {
     pub(super) async fn connect(client: &Client, args: &'a ProduceArgs) -> Result<Writer<'a>, String> {
         let options = options(args)?;
-        let partitions = client.topic(&args.topic).await?.partitions;
+        let partitions = client.topic_with_leader_of(&args.topic, args.partition).await?.partitions;
         let partition_count = partitions.len() as i32;
         if let Some(partition) = args.partition.filter(|p| !(0..partition_count).contains(p)) {
             return Err(no_such_partition(&args.topic, partition).into());
