@@ -150,6 +150,7 @@ mod tests {
         let topic = TopicRecord { name: "t".into(), topic_id, ..Default::default() };
         let partition = PartitionRecord {
             topic_id,
+            partition_id: 0,
             replicas: vec![1, 2, 3],
             leader: -1,
             leader_epoch: 0,

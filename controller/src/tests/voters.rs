@@ -249,12 +249,14 @@ fn sim_a_static_quorum_changes_its_voters_once_its_level_is_raised() {
             Some(cluster.node(n).host().spawn("raise", async move { node.raise_kraft_version(1).await }))
         };
         assert_eq!(cluster.settle(&world, raise), Ok(()), "seed {seed}");
-        // From now on, no node becomes a voter automatically.
         let (former, _) = lose_a_disk(&world, &cluster, affected);
         world.run_for(Duration::from_secs(5));
         let active = cluster.wait_active(&world, LIMIT);
-        assert!(cluster.voters(active).contains(&former), "seed {seed}");
-        assert_eq!(remove(former), Ok(()), "seed {seed}");
+        assert!(!cluster.voters(active).contains(&former), "seed {seed}");
+        assert_eq!(remove(cluster.id(affected)), Ok(()), "seed {seed}");
+        // From now on, `controller.quorum.voters` does not bring a removed voter back.
+        world.run_for(Duration::from_secs(5));
+        assert_eq!(cluster.voters(cluster.wait_active(&world, LIMIT)).len(), 2, "seed {seed}");
         assert_eq!(cluster.settle(&world, |n| cluster.request_add_voter(n, affected)), Ok(()), "seed {seed}");
         cluster.create_topics(&world, 2);
         // The same holds after a restart.
