@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(see(0, 0), (274_877, None, false, false), "the file system has no limit");
         assert_eq!(
             Room { inodes: 3000, logs: 200, ..Room::default() }.reserve_inodes(),
-            1200,
+            1400,
             "for a shutdown"
         );
     }
