@@ -142,7 +142,7 @@ fn sim_patterns_stops_and_changes_of_tasks_lose_and_repeat_nothing() {
 #[test]
 fn sim_finds_a_handover_that_drops_the_open_plan() {
     let broken = task::Broken { drops_plan_in_handover: true, ..Default::default() };
-    seeds::search(0, SEEDS * 2, |seed| run(seed, broken).repeated > 0);
+    seeds::search(1, SEEDS * 2, |seed| run(seed, broken).repeated > 0);
 }
 
 #[test]
