@@ -8,5 +8,6 @@ pub mod deleted_topics;
 pub mod directory_assignments;
 pub mod envelope;
 pub mod metadata_cache;
+pub mod past_removals;
 pub mod producer_ids;
 pub mod topic_view;

@@ -111,12 +111,21 @@ impl LeaderEpochs {
 
     /// Rebuilds the epochs below `end` from the batches if there are none, because the file was lost or damaged.
     /// Otherwise it gives them a checksum, if they lack one.
-    pub(crate) fn find_lost(&mut self, fs: &Fs, segments: &mut [Segment], end: i64) -> io::Result<()> {
+    pub(crate) fn confirm_or_rebuild(
+        &mut self,
+        fs: &Fs,
+        segments: &mut [Segment],
+        end: i64,
+    ) -> io::Result<()> {
         if !self.entries.is_empty() {
             // A full disk must not prevent the start.
             return self
                 .add_checksum(fs)
                 .or_else(|error| if host::is_transient(&error) { Ok(()) } else { Err(error) });
+        }
+        if self.dirty {
+            // The next start would believe the damaged file, if its checksum were lost too.
+            fs.remove_file(&self.path)?;
         }
         for segment in segments.iter_mut().take_while(|segment| segment.base_offset < end) {
             segment.scan(fs, segment.base_offset, |located| {

@@ -44,7 +44,7 @@ pub use log::{
     LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder,
     RemotePart, Retention, Slice, first_record,
 };
-pub use log_dirs::{CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError};
+pub use log_dirs::{CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary};
 pub use meta_properties::MetaProperties;
 pub use move_mark::MoveMark;
 pub use producer_state::{Marker, OpenTransaction, Producer, ProducerBatch, ProducerError, ProducerState};

@@ -32,6 +32,7 @@ use host::{Fs, LockGuard, Mutex};
 use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
 
+pub use self::summary::LogSummary;
 use crate::clean_shutdown::CleanShutdown;
 use crate::deletion::Authority;
 use crate::deletion::directories::{self, Step};
@@ -182,9 +183,16 @@ impl Checkpoints {
         };
         let mut missing: BTreeSet<_> =
             self.high_watermarks.offsets.keys().filter(is_missing).cloned().collect();
-        // The broker may have crashed between a deletion and the next checkpoint.
-        for deleted in fs.list(path)?.iter().filter_map(|name| parse_marked_dir(name, DELETED)) {
-            missing.remove(&deleted);
+        if missing.is_empty() {
+            return Ok(missing);
+        }
+        // The broker may have crashed between renaming a log and the next checkpoint.
+        let was_never_flushed = |log: &(String, i32)| self.recovery_points.get(log, None) == 0;
+        for name in fs.list(path)? {
+            let without_id = parse_marked_dir(&name, STRAY).filter(was_never_flushed);
+            if let Some(renamed) = parse_marked_dir(&name, DELETED).or(without_id) {
+                missing.remove(&renamed);
+            }
         }
         Ok(missing)
     }

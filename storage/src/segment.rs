@@ -40,6 +40,8 @@ const AHEAD_DIVISOR: u64 = 32;
 /// Smaller pieces would fragment the file.
 const AHEAD_BYTES_MIN: u64 = 2 << 20;
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
+/// The distance between the entries of a rebuilt index: the default of `index.interval.bytes`.
+pub(crate) const REBUILT_INTERVAL_BYTES: u64 = 4096;
 const COPY_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
@@ -150,7 +152,7 @@ impl Segment {
         let mut segment = Segment::new(dir, base_offset, Existing::default());
         (segment.end_offset, segment.timestamps_known) = (base_offset, true);
         // A file may remain from before a restart, but a new segment must be empty.
-        segment.log_file(fs)?.set_len(0)?;
+        segment.log.insert(fs.open(&segment.path(), OpenMode::Create)?).set_len(0)?;
         Ok(segment)
     }
 
@@ -160,9 +162,18 @@ impl Segment {
 
     pub(crate) fn log_file(&mut self, fs: &Fs) -> io::Result<&File> {
         if self.log.is_none() {
-            self.log = Some(fs.open(&self.path(), OpenMode::Create)?);
+            self.log = Some(fs.open(&self.path(), OpenMode::ReadWrite)?);
         }
         Ok(self.log.as_ref().expect("just opened"))
+    }
+
+    /// Gives the segment an empty file if another program has removed its own. Its batches then count as damaged.
+    pub(crate) fn replace_if_removed(&self, fs: &Fs) -> io::Result<()> {
+        if self.log.is_none() && !fs.exists(&self.path()) {
+            fs.open(&self.path(), OpenMode::Create)?;
+            tracing::error!(file = %self.path().display(), "a segment was removed while its log was open");
+        }
+        Ok(())
     }
 
     /// `preallocate`: extends the file to the segment size. As in Kafka, the file is sparse; otherwise empty segments
@@ -370,6 +381,7 @@ impl Segment {
 
     /// Completes the indexes and closes the files after the last write.
     pub(crate) fn retire(&mut self, fs: &Fs) -> io::Result<()> {
+        self.replace_if_removed(fs)?;
         self.finish_time_index(fs)?;
         self.trim(fs)?;
         self.offset_index.write_pending(fs)?;

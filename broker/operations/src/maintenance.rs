@@ -6,6 +6,7 @@ pub(crate) mod expected_time;
 pub mod log_cleaner;
 pub mod log_dir_moves;
 pub(crate) mod producer_expiry;
+mod refetch;
 pub(crate) mod released_dirs;
 pub(crate) mod repair;
 pub(crate) mod retention;

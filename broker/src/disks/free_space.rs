@@ -131,6 +131,10 @@ impl FreeSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes.load(Ordering::Relaxed)
+    }
+
     /// The free inodes, if there are too few.
     pub fn too_few_inodes(&self) -> Option<u64> {
         self.lacks_inodes.load(Ordering::Relaxed).then(|| self.free_inodes.load(Ordering::Relaxed))
@@ -154,7 +158,7 @@ impl FreeSpace {
     /// How many logs may be created. It takes a new measurement, because logs are opened before the first check.
     pub(crate) fn spare_logs(&self, room: Room, writer: Writer) -> u64 {
         let spare = |free: u64, reserve| free.saturating_sub(writer.leaves(reserve));
-        let of_bytes = spare(room.free_bytes, self.reserve_bytes.load(Ordering::Relaxed)) / NEW_LOG_BYTES;
+        let of_bytes = spare(room.free_bytes, self.reserve_bytes()) / NEW_LOG_BYTES;
         let of_inodes =
             spare(room.free_inodes, room.reserve_inodes().max(self.reserve_inodes.load(Ordering::Relaxed)))
                 / NEW_LOG_INODES;
@@ -174,7 +178,7 @@ impl FreeSpace {
 
     /// Counts the write of a producer, unless earlier ones have reached the reserve.
     pub(crate) fn admits_producer(&self, bytes: u64) -> bool {
-        let is_admitted = self.spare_bytes(Writer::Follower) > self.reserve_bytes.load(Ordering::Relaxed) / 4;
+        let is_admitted = self.spare_bytes(Writer::Follower) > self.reserve_bytes() / 4;
         self.spend(if is_admitted { bytes } else { 0 });
         is_admitted
     }
@@ -187,7 +191,7 @@ impl FreeSpace {
     /// The size up to which a cache of `cached_bytes` may grow without making space low: half of what it could use,
     /// or a small part of the reserve. None before the first measurement.
     pub fn cache_bytes_max(&self, cached_bytes: u64) -> Option<u64> {
-        let (free, reserve) = (self.free_bytes(), self.reserve_bytes.load(Ordering::Relaxed));
+        let (free, reserve) = (self.free_bytes(), self.reserve_bytes());
         let usable = free.saturating_add(cached_bytes).saturating_sub(reserve);
         (free > 0).then_some((usable / 2).max(reserve / 8))
     }

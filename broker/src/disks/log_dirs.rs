@@ -245,8 +245,17 @@ impl LogDirs {
         }
     }
 
+    /// The logs that were found at startup and have not been placed yet.
+    pub(crate) fn found(&self) -> Vec<((String, i32), Arc<Dir>)> {
+        let found = self.found.lock();
+        found
+            .iter()
+            .flat_map(|(log, dirs)| dirs.iter().map(|at| (log.clone(), Arc::clone(&self.dirs[*at]))))
+            .collect()
+    }
+
     /// The dir in which a log was found at startup. If there are several, the metadata decides.
-    fn take_found(&self, topic: &str, partition: i32, wanted: Option<Uuid>) -> Option<Arc<Dir>> {
+    pub(crate) fn take_found(&self, topic: &str, partition: i32, wanted: Option<Uuid>) -> Option<Arc<Dir>> {
         let mut found = self.found.lock();
         let dirs = found.get_mut(&(topic.to_owned(), partition))?;
         let is_wanted = |at: &usize| Some(self.dirs[*at].files.directory_id()) == wanted;

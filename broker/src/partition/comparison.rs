@@ -157,10 +157,11 @@ impl Partition {
     ///
     /// It must not be cancelled while the broker runs, because the next repair would share a file with its disk job.
     pub async fn mark_gap(self: &Arc<Self>, mut gap: Gap) -> Result<bool, PatchError> {
+        let _turn = self.repair_turn().await;
+        self.state().damages.marked_gaps.push(gap.offsets.clone());
         if gap.offsets.end == gap.segment().end {
             return Ok(self.note_missing(gap.offsets).await?);
         }
-        let _turn = self.repair_turn().await;
         let begun = self.mend(move |fs, log| Ok(log.begin_marking(fs, &mut gap)?.then_some(gap)));
         let Some(gap) = begun.await? else { return Ok(false) };
         let written = self.disk().run_beside(move |fs| gap.write_copy(fs).map(|()| gap)).await;

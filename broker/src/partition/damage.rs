@@ -84,6 +84,8 @@ pub(super) struct Damages {
     yields_until: Option<Instant>,
     /// No source had the known damage at the last attempt.
     has_no_copy: bool,
+    /// See `was_gap`.
+    pub(super) marked_gaps: Vec<Range<i64>>,
     /// Held during a repair.
     pub(super) turn: Option<Arc<tokio::sync::Mutex<()>>>,
 }
@@ -166,15 +168,24 @@ impl Partition {
     /// Reports the damage that opening the log has found.
     pub(super) fn with_damage_noted(self) -> Partition {
         self.note_damage(&self.log());
-        let mut state = self.state();
-        if !state.damages.known.is_empty() {
-            state.damages.restores_until = Some(state.context.clock.now() + RESTORE_WAIT);
+        if !self.damage().is_empty() {
+            self.begin_restoring();
         }
-        drop(state);
         self
     }
 
-    /// Whether the log was opened with damage that another copy may still replace. Meanwhile the replica neither
+    pub fn begin_restoring(&self) {
+        let mut state = self.state();
+        state.damages.restores_until = Some(state.context.clock.now() + RESTORE_WAIT);
+    }
+
+    /// Whether a comparison has marked the damage where this replica had no record anyway.
+    pub fn was_gap(&self, damage: &Damage) -> bool {
+        let gaps = &self.state().damages.marked_gaps;
+        gaps.iter().any(|gap| gap.start <= damage.offsets.start && damage.offsets.end <= gap.end)
+    }
+
+    /// Whether the log has damage that another copy may still replace. Meanwhile the replica neither
     /// fetches nor reports its log for an election, so it cannot join the ISR or become the leader.
     pub fn is_restoring(&self) -> bool {
         let state = self.state();
@@ -212,6 +223,9 @@ impl Partition {
     pub fn end_restoring(&self) {
         let damages = &mut self.state().damages;
         (damages.restores_until, damages.has_no_copy) = (None, !damages.known.is_empty());
+        if damages.known.is_empty() {
+            damages.marked_gaps.clear();
+        }
     }
 
     /// Where consumers begin: at the log start, or after first segments that are lost and have no other copy.

@@ -75,8 +75,8 @@ impl Partition {
         turn.lock_owned().await
     }
 
-    pub async fn restore_txn_indexes(self: &Arc<Self>) -> io::Result<()> {
-        self.mend(|fs, log| log.restore_txn_indexes(fs)).await
+    pub async fn replace_lost_files(self: &Arc<Self>) -> io::Result<()> {
+        self.mend(|fs, log| log.replace_lost_files(fs)).await
     }
 
     /// The first damage that ends after an offset, and a patch with what this replica can supply itself.
@@ -102,6 +102,19 @@ impl Partition {
         let (is_done, patch) = self.mend(move |fs, log| Ok((log.finish_rewrite(fs, &patch)?, patch))).await?;
         let _ = self.disk().run_beside(move |_| drop(patch)).await;
         Ok(is_done)
+    }
+
+    /// Moves all records to a stray log. Returns false if the replica may have fetched in `leader_epoch`, or has left it.
+    pub async fn set_log_aside(self: &Arc<Self>, leader_epoch: i32) -> io::Result<bool> {
+        let partition = Arc::clone(self);
+        self.mend(move |fs, log| {
+            if !partition.is_restoring() || partition.position(leader_epoch).is_none() {
+                return Ok(false);
+            }
+            partition.state().tiers.is_unverified = true;
+            log.set_aside(fs).map(|()| true)
+        })
+        .await
     }
 
     pub(super) async fn mend<T: Send + 'static>(

@@ -132,8 +132,7 @@ pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec
     let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
     let request_for = |id: PartitionId| {
         let registered = image.topics.partition(id.topic_id, id.partition)?;
-        let has_other =
-            registered.isr.iter().any(|other| *other != broker_id && image.cluster.is_active(*other));
+        let has_other = !logs.other_isr_members(&image, id).is_empty();
         let data = PartitionData {
             partition_index: id.partition,
             leader_epoch: registered.leader_epoch,
@@ -161,11 +160,16 @@ pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec
 /// Asks the controller for a leader epoch of at least `epoch`, because records from elsewhere have reached it.
 pub async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, epoch: i32) {
     let Some(data) = partition.leader_epoch_request(epoch) else { return };
+    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, "raising the leader epoch");
+    request_once(link, partition, data).await;
+}
+
+/// Sends one change without retries. The metadata shows the result.
+pub async fn request_once(link: &ControllerLink, partition: &Partition, data: PartitionData) {
     let (broker_id, broker_epoch) = link.registration();
     let topic = TopicData { topic_id: partition.id.topic_id, partitions: vec![data], ..Default::default() };
     let request =
         AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
-    // The metadata shows the result. The caller retries if the epoch stays too low.
     let response = link.call_once(&request).await;
-    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, "answer" = ?response, "raising the leader epoch");
+    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, ?response, "response to AlterPartition");
 }

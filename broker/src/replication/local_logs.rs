@@ -6,6 +6,7 @@ use host::Host;
 use metadata::Image;
 use metadata::config_layers::ConfigLayers;
 use protocol::config::Value;
+use protocol::ids::PartitionId;
 use storage::Hold;
 
 use crate::cluster::metadata_cache::MetadataCache;
@@ -29,6 +30,17 @@ impl LocalLogs {
     /// The settings of a partition's topic in `image`.
     pub fn settings(&self, partition: &Partition, image: &Image) -> Arc<TopicSettings> {
         partition.settings(image, &self.config.server, self.config.node_id)
+    }
+
+    /// The in-sync replicas on other active brokers, in the order in which the controller elects them.
+    pub fn other_isr_members(&self, image: &Image, id: PartitionId) -> Vec<i32> {
+        let Some(partition) = image.topics.partition(id.topic_id, id.partition) else { return Vec::new() };
+        let mut others = partition.replicas.clone();
+        others.retain(|id| {
+            *id != self.config.node_id && partition.isr.contains(id) && image.cluster.is_active(*id)
+        });
+        others.sort_by_key(|id| *id != partition.leader);
+        others
     }
 
     /// The time against which the age of records is checked.

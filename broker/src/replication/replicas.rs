@@ -215,9 +215,10 @@ impl Replicas {
             self.open(dir, openings, &mut following).await;
         }
         if before.end_offset == 0 {
-            self.log_dirs.set_strays_aside(&self.host).await;
             self.report_lost_logs();
+            // After a crash, a renamed log would count as lost if the checkpoints still named it.
             self.correct_checkpoints().await;
+            self.log_dirs.set_strays_aside(&self.host).await;
         }
         self.fetchers.follow(image, following);
         self.follow_brokers(image, changes).await;

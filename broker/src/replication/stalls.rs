@@ -9,12 +9,13 @@
 //! **Invariant:** a stall loses no record and takes no directory offline. The last in-sync replica stays the leader.
 
 pub(super) mod full_disks;
+mod full_leaders;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use host::Mutex;
 use protocol::ids::PartitionId;
 
@@ -22,6 +23,7 @@ use crate::cluster::controller_link::ControllerLink;
 use crate::disks::log_dirs::Dir;
 use crate::replication::isr_changes::leave_isrs;
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 
 /// How often the replicas of a stalled directory ask to leave their ISRs.
 const RETRY_WAIT: Duration = Duration::from_millis(250);
@@ -46,9 +48,14 @@ impl Postponed {
 }
 
 /// Watches for stalled and for full disks until the broker stops. Start it after the logs were recovered, which no time-out may interrupt.
-pub async fn run(logs: &LocalLogs, link: &ControllerLink) {
-    let watches =
-        logs.log_dirs.all().map(|dir| join(watch(logs, link, dir), full_disks::watch(logs, link, dir)));
+pub async fn run(logs: &LocalLogs, link: &ControllerLink, peers: &Peers) {
+    let watches = logs.log_dirs.all().map(|dir| {
+        join3(
+            watch(logs, link, dir),
+            full_disks::watch(logs, link, dir),
+            full_leaders::watch(logs, link, peers, dir),
+        )
+    });
     join_all(watches).await;
 }
 

@@ -100,6 +100,8 @@ fn alter_one(
 }
 
 /// Removes the sender from the ISR, if another member can lead. That member becomes the leader if the sender was.
+///
+/// A replica that will give up its log also asks for a new leader epoch, so that its earlier fetches cannot bring it back.
 fn leave_isr(
     context: &Context<'_>,
     topic: &Topic,
@@ -125,6 +127,10 @@ fn leave_isr(
     let mut change =
         Rules::of(context, topic).change(context, (topic.id, data.partition_index, partition), &is_live);
     change.isr.retain(|id| *id != broker);
+    if data.min_leader_epoch > partition.leader_epoch {
+        change.unclean_replica = Some(broker);
+        change.needs_new_epoch = true;
+    }
     let record = change.record();
     let after = record.as_ref().map_or_else(|| Partition::clone(partition), |change| partition.merge(change));
     Ok((record.map(Record::from), partition_response(data.partition_index, &after)))

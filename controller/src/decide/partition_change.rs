@@ -42,6 +42,8 @@ pub(super) struct Change<'a> {
     pub(super) recovery: LeaderRecoveryState,
     /// A broker that may have lost acknowledged records: it does not enter the ELR.
     pub(super) unclean_replica: Option<i32>,
+    /// The leader epoch rises also if the leader stays.
+    pub(super) needs_new_epoch: bool,
     /// The replica to elect if none is eligible, chosen by a comparison of the logs.
     pub(super) most_complete: Option<i32>,
     /// Directories that replicas have reported.
@@ -77,6 +79,7 @@ impl<'a> Change<'a> {
             adding: partition.adding.clone(),
             recovery: partition.leader_recovery_state,
             unclean_replica: None,
+            needs_new_epoch: false,
             most_complete: None,
             directories: Vec::new(),
             elr: partition.elr.clone(),
@@ -92,7 +95,9 @@ impl<'a> Change<'a> {
         self.complete_reassignment();
         self.populate_elr();
         self.elect(&mut record);
-        if record.leader == NO_LEADER_CHANGE && lacks_any(&self.replicas, &self.partition.replicas) {
+        if record.leader == NO_LEADER_CHANGE
+            && (self.needs_new_epoch || lacks_any(&self.replicas, &self.partition.replicas))
+        {
             // Bump the leader epoch, so that fetches from a removed replica have a stale epoch.
             record.leader = self.partition.leader;
         }

@@ -238,6 +238,7 @@ impl Log {
             return Ok(None);
         }
         let at = self.segment_of(from);
+        self.segments[at].replace_if_removed(fs)?;
         let start = match point.place {
             Some((version, cursor)) if version == self.version() && from == point.offset => cursor,
             _ => self.segments[at].anchor(fs, from)?,
@@ -337,14 +338,15 @@ impl Log {
     /// When reading or writing fails.
     pub fn correct_txn_index(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<PathBuf>> {
         let at = self.segment_of(offset.max(self.local_log_start_offset));
+        let Some(compared) = self.segments[at].txn_index_check.take_if(|compared| compared.is_complete)
+        else {
+            return Ok(None);
+        };
         if self.segments[at].txn_index.is_lost(fs)? {
-            return self.restore_txn_indexes(fs).map(|()| Some(self.segments[at].txn_index.path()));
+            return self.replace_lost_files(fs).map(|()| Some(self.segments[at].txn_index.path()));
         }
         let version = self.version();
         let segment = &mut self.segments[at];
-        let Some(compared) = segment.txn_index_check.take_if(|compared| compared.is_complete) else {
-            return Ok(None);
-        };
         if !compared.has_aborts() || compared.version != version || !segment.damage.is_empty() {
             return Ok(None);
         }

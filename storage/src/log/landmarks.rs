@@ -70,6 +70,11 @@ impl Landmarks {
         self.0[landmark as usize]
     }
 
+    /// Below this offset, the compaction of this log or of its source may have left gaps.
+    pub(super) fn gaps_end(&self) -> i64 {
+        self.get(Landmark::CopiedGaps).max(self.get(Landmark::Compacted))
+    }
+
     /// On a disk without free inodes, a new landmark is left out, so that retention can still free some.
     pub(super) fn set(&mut self, fs: &Fs, dir: &Path, landmark: Landmark, offset: i64) -> io::Result<()> {
         let (kind, offset) = (landmark as usize, offset.max(0));

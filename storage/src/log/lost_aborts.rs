@@ -30,15 +30,16 @@ impl Log {
         Ok(())
     }
 
-    /// Rebuilds the indexes whose files were removed or changed while the log was open.
+    /// Rebuilds the indexes whose files were removed or changed while the log was open. Removed segments become damage.
     ///
     /// # Errors
     /// When reading or writing fails, or the directory is gone too.
-    pub fn restore_txn_indexes(&mut self, fs: &Fs) -> io::Result<()> {
+    pub fn replace_lost_files(&mut self, fs: &Fs) -> io::Result<()> {
         self.check_failed()?;
         if !fs.exists(&self.dir) {
             return Err(io::Error::other(format!("the directory {} is gone", self.dir.display())));
         }
+        self.replace_removed_segments(fs)?;
         self.rebuild_txn_indexes(fs, |segment| segment.txn_index.is_lost(fs))
     }
 

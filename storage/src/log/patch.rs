@@ -24,7 +24,7 @@ use crate::checker::{Checker, Cursor, Extent};
 use crate::damage::Damage;
 use crate::leader_epochs::{epoch_in, has_listed_epoch};
 use crate::scan::READ_BYTES;
-use crate::segment::Replacement;
+use crate::segment::{REBUILT_INTERVAL_BYTES, Replacement};
 use crate::txn_index::AbortedTransaction;
 
 /// A patch stops growing at this size. The next one continues.
@@ -32,8 +32,6 @@ const PATCH_BYTES_MAX: u64 = 64 << 20;
 /// Discarded offsets get an empty batch each, so that every replica's log end is a batch boundary. Beyond this number,
 /// they share batches.
 const EMPTY_BATCHES_MAX: i64 = 100_000;
-
-const INDEX_INTERVAL_BYTES: u64 = 4096;
 
 /// The batches that replace a damaged range.
 #[derive(Clone, Debug)]
@@ -272,7 +270,7 @@ impl Patch {
             }
             for (batch, is_removed) in &piece.batches {
                 let position = self.damage.positions.start + bytes.len() as u64;
-                if position > index.last().map_or(0, |(_, last)| *last) + INDEX_INTERVAL_BYTES {
+                if position > index.last().map_or(0, |(_, last)| *last) + REBUILT_INTERVAL_BYTES {
                     index.push((batch.header.last_offset().0, position));
                 }
                 // Without its entry in the index, an aborted batch would count as committed.

@@ -56,13 +56,17 @@ impl Segment {
 }
 
 impl Log {
+    pub(super) fn replace_removed_segments(&self, fs: &Fs) -> io::Result<()> {
+        self.segments.iter().try_for_each(|segment| segment.replace_if_removed(fs))
+    }
+
     /// Turns the gaps at the ends of closed segments into damage, where they overlap `offsets`. Returns false if there
     /// is none. Call it if another copy proves that records are missing there.
     ///
     /// # Errors
     /// When reading or writing fails.
     pub fn note_missing(&mut self, fs: &Fs, offsets: Range<i64>) -> io::Result<bool> {
-        self.restore_txn_indexes(fs)?;
+        self.replace_lost_files(fs)?;
         let mut is_noted = false;
         let closed = self.segments.len() - 1;
         for at in (self.segment_of(offsets.start)..closed.min(self.segment_of(offsets.end - 1) + 1)).rev() {

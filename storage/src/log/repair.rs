@@ -110,7 +110,7 @@ impl Log {
             own: None,
             first_offset: start.max(self.local_log_start_offset),
             aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
-            is_compacted: start < self.cleaned_to.max(self.landmarks.get(Landmark::Compacted)),
+            is_compacted: start < self.cleaned_to.max(self.landmarks.gaps_end()),
             adopted: BTreeMap::new(),
             pieces: BTreeMap::new(),
             lost_markers: BTreeMap::new(),

@@ -100,7 +100,7 @@ impl Log {
         to: Offset,
     ) -> io::Result<Vec<AbortedTransaction>> {
         match self.search_txn_indexes(fs, from, to) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.restore_txn_indexes(fs)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.replace_lost_files(fs)?,
             found => return found,
         }
         self.search_txn_indexes(fs, from, to)

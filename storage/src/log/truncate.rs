@@ -104,7 +104,7 @@ impl Log {
                 .continue_after(fs, RemotePart { offsets, leader_epochs, producers: Default::default() });
         }
         self.guarded(|log| {
-            log.restore_txn_indexes(fs)?;
+            log.replace_lost_files(fs)?;
             let fate = log.fate_from(fs, end.0, authority)?;
             log.begin_cut(fs, end.0)?;
             log.cut(fs, end.0, &fate).map_err(lasting)
@@ -171,6 +171,18 @@ impl Log {
             let fate = log.fate_from(fs, log.local_log_start_offset, authority)?;
             log.begin_cut(fs, start.0)?;
             log.restart(fs, start.0, &fate).map_err(lasting)
+        })
+    }
+
+    /// Moves all records to a stray log, and restarts this one at its log start.
+    ///
+    /// # Errors
+    /// When writing or syncing fails. The log is then offline.
+    pub fn set_aside(&mut self, fs: &Fs) -> io::Result<()> {
+        self.guarded(|log| {
+            let fate = Fate::set_aside(fs, &log.dir, log.local_log_start_offset..log.log_end_offset)?;
+            log.begin_cut(fs, log.log_start_offset)?;
+            log.restart(fs, log.log_start_offset, &fate).map_err(lasting)
         })
     }
 

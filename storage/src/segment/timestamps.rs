@@ -4,14 +4,12 @@
 //! from the batches, so a damaged index neither deletes nor skips a record.
 
 use std::io;
+use std::ops::Range;
 
 use host::Fs;
 
-use super::{Found, Segment, later};
+use super::{Found, REBUILT_INTERVAL_BYTES, Segment, later};
 use crate::checker::{Cursor, Step};
-
-/// The default of `index.interval.bytes`.
-const REBUILT_INTERVAL_BYTES: u64 = 4096;
 
 impl Segment {
     /// Loads the segment's timestamps from the time index and the batches after its last entry.
@@ -56,6 +54,18 @@ impl Segment {
             entry = self.time_index.lookup(fs, timestamp)?;
         }
         Ok(entry.map_or(self.base_offset, |(_, offset)| offset))
+    }
+
+    /// The offset of the last entry, if its batch was in the `gap` at the end of the segment. Its timestamp must confirm
+    /// that, by exceeding those of all remaining batches.
+    pub(crate) fn lost_indexed_offset(&mut self, fs: &Fs, gap: &Range<i64>) -> io::Result<Option<i64>> {
+        self.time_index.check(fs)?;
+        let Some((timestamp, offset)) = self.time_index.last().filter(|(_, offset)| gap.contains(offset))
+        else {
+            return Ok(None);
+        };
+        let remaining = self.max_timestamp_from(fs, self.base_offset)?;
+        Ok(remaining.is_none_or(|(max, _)| max < timestamp).then_some(offset))
     }
 
     /// Returns false if the batches contradict an entry. The index is then rebuilt.

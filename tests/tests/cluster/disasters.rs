@@ -120,8 +120,10 @@ fn all_replicas_get_an_adopted_log_and_a_discarded_one_is_deleted() {
     let mut nodes = three_nodes();
     create(&nodes[0], "t", 3);
     produce(&nodes[0], "t", 0..100);
-    // The third broker misses that the topic is deleted and created again.
+    // The third broker has a stray log of a topic that is deleted and created again.
     nodes[2].stop();
+    std::fs::rename(nodes[2].data().join("t-0"), nodes[2].data().join(format!("t-0.{:032x}-stray", 1)))
+        .unwrap();
     weir(&nodes[0].bootstrap(), "topic delete t").out();
     nodes[2].launch();
     create(&nodes[0], "t", 3);

@@ -143,3 +143,20 @@ fn nodes_whose_disks_another_program_has_filled_keep_running_and_resume() {
         assert_eq!(equal_logs::check(&case.cluster).await, Vec::<String>::new());
     });
 }
+
+#[test]
+fn a_full_leader_gives_way_only_if_enough_others_have_space() {
+    simulate(async |case: Case| {
+        let leader = async || {
+            case.client.pause(10 * SECOND).await;
+            let partition = case.client.topic("t").await.unwrap().partitions.remove(0);
+            (partition.leader_id, partition.leader_epoch)
+        };
+        case.limit(13, 100);
+        case.limit(11, 100);
+        assert_eq!(leader().await, (11, 0));
+        case.limit(13, u64::MAX);
+        assert_eq!(leader().await, (12, 1));
+        assert_eq!(case.client.produce("t", 0, "after").await, Some((ErrorCode::None, 0)));
+    });
+}

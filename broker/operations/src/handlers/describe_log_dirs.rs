@@ -22,7 +22,10 @@ pub async fn handle(
     cx: Context,
     request: DescribeLogDirsRequest,
 ) -> Reply<DescribeLogDirsResponse> {
-    let operation = metadata::balancer::permission(cx.client_id.as_deref(), Operation::Describe);
+    let operation = match cx.client_id.as_deref() {
+        Some(security::COORDINATOR_CLIENT_ID) => Operation::ClusterAction,
+        other => metadata::balancer::permission(other, Operation::Describe),
+    };
     if !cx.allowed(operation, Resource::CLUSTER) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return Reply::Now(DescribeLogDirsResponse { error_code, ..Default::default() });

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::partition::{Partition, PatchError};
+use broker::cluster::controller_link::ControllerLink;
+use broker::partition::{Partition, PatchError, Role};
 use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::Peers;
+use broker::replication::peers::{CopyError, Peers};
 use futures_util::future::join_all;
 use host::Backoff;
 use storage::{Damage, Patch};
@@ -19,6 +20,7 @@ use tracing::Instrument;
 use wire::client::ClientSecurity;
 
 use super::log_cleaner::LogCleaner;
+use super::refetch;
 
 const LOG_TARGET: &str = "broker::maintenance::repair";
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(500);
@@ -30,7 +32,7 @@ const RESTARTS_MAX: usize = 3;
 #[derive(Debug, thiserror::Error)]
 enum SourceError {
     #[error("broker {id} cannot be asked ({why})")]
-    Replica { id: i32, why: broker::replication::peers::CopyError },
+    Replica { id: i32, why: CopyError },
     #[error("the bucket cannot be read (no response)")]
     BucketTimedOut,
     #[error("the bucket cannot be read ({0})")]
@@ -50,6 +52,12 @@ pub(crate) struct Discard {
 pub(crate) enum RepairError {
     #[error("an intact copy may still exist: {0}. Try again when it is available, or use --force")]
     Unasked(String),
+    #[error("cannot verify the replica from which the log would be fetched again: {0}")]
+    Unverified(#[from] CopyError),
+    #[error(
+        "the controller has not taken this replica out of the ISR, which must precede a new copy of its log"
+    )]
+    StillEligible,
     #[error(transparent)]
     Patch(#[from] PatchError),
 }
@@ -60,8 +68,17 @@ enum Source {
     Bucket,
 }
 
+/// How a patch was completed.
+struct Filled {
+    /// Why a source could not be reached.
+    unasked: Option<String>,
+    /// Nothing proves that this replica had no records where its sources have none.
+    believes_gaps: bool,
+}
+
 pub(crate) struct Repairer {
     logs: LocalLogs,
+    link: Arc<ControllerLink>,
     cleaner: Arc<LogCleaner>,
     peers: Peers,
 }
@@ -69,10 +86,16 @@ pub(crate) struct Repairer {
 impl Repairer {
     pub(crate) fn new(
         logs: &LocalLogs,
+        link: &Arc<ControllerLink>,
         cleaner: &Arc<LogCleaner>,
         security: Option<ClientSecurity>,
     ) -> Repairer {
-        Repairer { logs: logs.clone(), cleaner: Arc::clone(cleaner), peers: Peers::new(logs, security) }
+        Repairer {
+            logs: logs.clone(),
+            link: Arc::clone(link),
+            cleaner: Arc::clone(cleaner),
+            peers: Peers::new(logs, security),
+        }
     }
 
     /// Runs until the broker stops. Log dirs do not wait for each other.
@@ -141,12 +164,12 @@ impl Repairer {
         let _turn = partition.repair_turn().await;
         let (mut offset, mut restarts, mut all_discarded, mut failure) = (i64::MIN, 0, Vec::new(), None);
         let mut has_reached_all = true;
-        if let Err(error) = partition.restore_txn_indexes().await {
-            partition.operation_failed(&self.logs.log_dirs, &error);
-            return Err(PatchError::Log(error).into());
-        }
+        partition.replace_lost_files().await.map_err(|error| self.log_failed(partition, error))?;
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
-            let unasked = self.fill(partition, &damage, &mut patch).await;
+            let Filled { unasked, believes_gaps } = self.fill(partition, &damage, &mut patch).await;
+            if believes_gaps && discard.is_none() && self.refetch(partition, &damage).await? {
+                break;
+            }
             has_reached_all &= unasked.is_none();
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
             if discard.is_some() && !is_full && !patch.missing().is_empty() {
@@ -174,10 +197,7 @@ impl Repairer {
                     restarts += 1;
                     continue;
                 }
-                Some(Err(PatchError::Log(error))) => {
-                    partition.operation_failed(&self.logs.log_dirs, &error);
-                    return Err(PatchError::Log(error).into());
-                }
+                Some(Err(PatchError::Log(error))) => return Err(self.log_failed(partition, error)),
                 // Other ranges may need no free space.
                 Some(Err(error)) => failure = Some(error),
                 Some(Ok(false)) | None => {}
@@ -187,7 +207,35 @@ impl Repairer {
         if has_reached_all {
             partition.end_restoring();
         }
-        failure.map_or(Ok(all_discarded), |error| Err(error.into()))
+        let Some(failure) = failure else { return Ok(all_discarded) };
+        if partition.role() == Role::Leader
+            && let Ok(Some(intact)) = refetch::find_intact_replica(&self.logs, &self.peers, partition).await
+        {
+            refetch::withdraw(&self.logs, &self.link, partition, intact).await;
+        }
+        Err(failure.into())
+    }
+
+    /// Sets the log aside, so that it is fetched again. Returns false if no intact replica can supply it.
+    async fn refetch(&self, partition: &Arc<Partition>, damage: &Damage) -> Result<bool, RepairError> {
+        let Some(intact) = refetch::find_intact_replica(&self.logs, &self.peers, partition).await? else {
+            return Ok(false);
+        };
+        let epoch = refetch::withdraw(&self.logs, &self.link, partition, intact)
+            .await
+            .ok_or(RepairError::StillEligible)?;
+        if !partition.set_log_aside(epoch).await.map_err(|error| self.log_failed(partition, error))? {
+            return Err(RepairError::StillEligible);
+        }
+        tracing::warn!(target: LOG_TARGET, topic = %partition.topic, partition = partition.id.partition, leader = intact,
+            "fetching a damaged log again; when it is in sync, delete the old one with `weir storage stray discard`");
+        self.report(partition, damage, true, &[]);
+        Ok(true)
+    }
+
+    fn log_failed(&self, partition: &Partition, error: std::io::Error) -> RepairError {
+        partition.operation_failed(&self.logs.log_dirs, &error);
+        PatchError::Log(error).into()
     }
 
     fn report(&self, partition: &Partition, damage: &Damage, is_repaired: bool, discarded: &[Range<i64>]) {
@@ -208,8 +256,8 @@ impl Repairer {
         partition.request_tiering();
     }
 
-    /// Completes a patch from all sources. Returns why a source could not be reached, if any.
-    async fn fill(&self, partition: &Arc<Partition>, damage: &Damage, patch: &mut Patch) -> Option<String> {
+    /// Completes a patch from all sources.
+    async fn fill(&self, partition: &Arc<Partition>, damage: &Damage, patch: &mut Patch) -> Filled {
         let image = self.logs.metadata.current();
         let assigned = image.topics.partition(partition.id.topic_id, partition.id.partition);
         let replicas = assigned
@@ -230,16 +278,22 @@ impl Repairer {
             unasked = self.take_from(source, partition, &mut with_gaps, true).await.err().or(unasked);
         }
         let is_compacted = patch.is_compacted || self.logs.settings(partition, &image).compacted;
-        if with_gaps.is_exact() && !damage.is_missing() || is_compacted {
+        let has_same_size = with_gaps.is_exact() && !damage.is_missing();
+        let believes_gaps = is_compacted
+            && !has_same_size
+            && with_gaps.missing() != patch.missing()
+            && !partition.was_gap(damage);
+        if has_same_size || is_compacted {
             *patch = with_gaps;
         }
         if unasked.is_none() {
             patch.confirm_own();
         }
         let mirror = self.logs.settings(partition, &image).mirror.clone();
-        unasked.map(|why| why.to_string()).or(mirror.map(|mirror| {
+        let unasked = unasked.map(|why| why.to_string()).or(mirror.map(|mirror| {
             format!("the source of mirror {mirror} may have these records, and Weir cannot ask it")
-        }))
+        }));
+        Filled { unasked, believes_gaps }
     }
 
     async fn take_from(

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use broker::cluster::controller_link::ControllerLink;
 use broker::replication::local_logs::LocalLogs;
+use futures_util::future::join;
 use host::Mutex;
 use protocol::history::{Measure, Scope};
 use protocol::messages::describe_cluster_request::SeriesQuery;
@@ -53,6 +54,25 @@ impl History {
         link: &ControllerLink,
         certificates: &NodeCertificates,
     ) {
+        // Measuring the lag waits for coordinators, which an outage can block.
+        join(self.take_samples(sources), self.check_node(sources, link, certificates)).await;
+    }
+
+    async fn check_node(
+        &self,
+        sources: &BrokerSources,
+        link: &ControllerLink,
+        certificates: &NodeCertificates,
+    ) {
+        let clock = self.logs.host.clock();
+        loop {
+            let of_node = problems::of_node(sources, link, certificates);
+            self.current_problems().replace(Source::Node, of_node, clock.now());
+            clock.sleep(self.interval).await;
+        }
+    }
+
+    async fn take_samples(&self, sources: &BrokerSources) {
         let clock = self.logs.host.clock();
         let mut due = clock.now();
         let mut sampler = Sampler::new(due);
@@ -66,8 +86,6 @@ impl History {
             // After a pause, the sample also stands for the intervals that were missed.
             let intervals = 1 + (clock.now() - due).div_duration_f64(self.interval) as u32;
             self.rings.lock().push(sample, intervals as usize);
-            let of_node = problems::of_node(sources, link, certificates);
-            self.current_problems().replace(Source::Node, of_node, clock.now());
             due = due + self.interval * intervals;
             clock.sleep_until(due).await;
         }

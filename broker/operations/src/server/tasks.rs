@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::clients::listeners;
+use broker::cluster::past_removals::PastRemovals;
 use broker::cluster::{advertised, controller_link};
 use broker::mirrors::{self, MirrorContext};
 use broker::replication::leaderless_logs::LeaderlessLogs;
+use broker::replication::peers::Peers;
 use broker::replication::{follower_checks, stalls};
 use broker::share_state::pruning;
 use broker::transactions::hanging;
@@ -81,15 +83,19 @@ impl BrokerServer {
             Arc::clone(&self.transactions),
             Arc::clone(&self.share_state.coordinator),
         );
-        let apply = move |before: Arc<Image>, image: Arc<Image>, changes: Changes| {
-            let (replicas, groups, transactions, share_coordinator) = followers.clone();
-            async move {
-                replicas.apply(&before, &image, &changes).await;
-                groups.follow(&before, &image, &changes);
-                transactions.update_shards(&before, &image, &changes);
-                share_coordinator.update_shards(&before, &image, &changes);
-            }
-        };
+        let apply =
+            move |before: Arc<Image>, image: Arc<Image>, changes: Changes, removals: Option<PastRemovals>| {
+                let (replicas, groups, transactions, share_coordinator) = followers.clone();
+                async move {
+                    if let Some(removals) = removals {
+                        replicas.delete_removed_logs(&image, &removals).await;
+                    }
+                    replicas.apply(&before, &image, &changes).await;
+                    groups.follow(&before, &image, &changes);
+                    transactions.update_shards(&before, &image, &changes);
+                    share_coordinator.update_shards(&before, &image, &changes);
+                }
+            };
         let replicas = Arc::clone(&self.replicas);
         let postponed = move || replicas.postponed.take_due();
         let follower = controller_link::follow(link.clone(), metadata.clone(), apply, postponed);
@@ -155,7 +161,7 @@ impl BrokerServer {
         self.keep_running("parcel deletion", async |b| b.parcels.delete_objects().await);
         self.keep_running("stalled log dirs", async |b| {
             b.ready().await;
-            stalls::run(&b.logs, &b.link).await;
+            stalls::run(&b.logs, &b.link, &Peers::new(&b.logs, b.link_security.clone())).await;
         });
         self.keep_running("replication quotas", |b| {
             let (quotas, config) = (Arc::clone(&b.replication_quotas), Arc::clone(&b.config));
@@ -194,7 +200,7 @@ impl BrokerServer {
             crate::maintenance::scrub::run(&b.logs, b.link_security.clone()).await;
         });
         self.keep_running("repairs", async |b| {
-            Repairer::new(&b.logs, &b.log_cleaner, b.link_security.clone()).run().await;
+            Repairer::new(&b.logs, &b.link, &b.log_cleaner, b.link_security.clone()).run().await;
         });
         self.keep_running("storage autoscaling", async |b| {
             storage_autoscaling::run(&b.logs, &b.storage_autoscaling).await;

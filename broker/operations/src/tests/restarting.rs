@@ -145,7 +145,7 @@ fn a_second_broker_on_the_same_directory_is_refused() {
 }
 
 #[test]
-fn a_log_whose_replica_left_while_the_broker_was_down_is_set_aside() {
+fn a_log_whose_topic_was_deleted_while_the_broker_was_down_is_deleted() {
     let world = World::new(7);
     let (controller_node, node, driver) = (world.node("controller"), world.node("broker"), world.host());
     let (first, again) = (node.clone(), node.clone());
@@ -171,7 +171,7 @@ fn a_log_whose_replica_left_while_the_broker_was_down_is_set_aside() {
             let dir = rig.broker.config.log_dirs[0].clone();
             let names = rig.broker.host.disk(&dir).run(move |fs| fs.list(&dir).unwrap()).await.unwrap();
             let logs: Vec<&String> = names.iter().filter(|name| name.starts_with("t-0")).collect();
-            assert!(logs.len() == 1 && logs[0].ends_with("-stray"), "{names:?}");
+            assert!(logs.len() == 1 && logs[0].ends_with("-delete"), "{names:?}");
             assert!(names.iter().any(|name| name == "__cluster_metadata-0"), "{names:?}");
             // A new topic with the same name starts empty.
             rig.topic("t", &[1], &[]).await;

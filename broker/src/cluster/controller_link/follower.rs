@@ -26,6 +26,7 @@ use wire::client::{CallError, MetadataFetched, MetadataLog, MetadataLogError};
 
 use super::ControllerLink;
 use crate::cluster::metadata_cache::MetadataCache;
+use crate::cluster::past_removals::PastRemovals;
 
 /// An isolated former leader also has a shorter log, until it detects that it was replaced.
 const LOSS_CONFIRMATION_WAIT: Duration = Duration::from_secs(10);
@@ -71,6 +72,8 @@ struct Position {
     /// Epoch of the last record, or -1.
     epoch: i32,
     changes: Changes,
+    /// None after the first image was published.
+    removals: Option<PastRemovals>,
 }
 
 /// Follows the metadata log until it is dropped. Cancellation is safe between images. Otherwise the replicas may have
@@ -80,10 +83,15 @@ struct Position {
 pub async fn follow<F: Future<Output = ()>>(
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataCache>,
-    apply: impl Fn(Arc<Image>, Arc<Image>, Changes) -> F,
+    apply: impl Fn(Arc<Image>, Arc<Image>, Changes, Option<PastRemovals>) -> F,
     postponed: impl Fn() -> Vec<PartitionId>,
 ) {
-    let mut position = Position { image: Image::default(), epoch: -1, changes: Changes::default() };
+    let mut position = Position {
+        image: Image::default(),
+        epoch: -1,
+        changes: Changes::default(),
+        removals: Some(PastRemovals::default()),
+    };
     let (mut last_error, mut loss) = (String::new(), Loss::default());
     loop {
         let (id, sent_ms) = (link.active(), link.host.clock().wall_ms());
@@ -131,7 +139,7 @@ pub async fn follow<F: Future<Output = ()>>(
 async fn publish<F: Future<Output = ()>>(
     link: &ControllerLink,
     metadata: &MetadataCache,
-    apply: &impl Fn(Arc<Image>, Arc<Image>, Changes) -> F,
+    apply: &impl Fn(Arc<Image>, Arc<Image>, Changes, Option<PastRemovals>) -> F,
     position: &mut Position,
 ) {
     let before = metadata.applied();
@@ -153,7 +161,7 @@ async fn publish<F: Future<Output = ()>>(
         |id: &i32| image.cluster.broker(*id).is_some_and(|b| b.in_controlled_shutdown && !b.fenced);
     let someone_leaves = changes.brokers.iter().any(is_leaving);
     let lacks_leader = has_leaderless_partition(&image, &changes);
-    apply(before, Arc::clone(&image), changes).await;
+    apply(before, Arc::clone(&image), changes, position.removals.take()).await;
     let end_offset = image.end_offset;
     metadata.set_applied(image);
     link.applied(end_offset);
@@ -177,13 +185,15 @@ async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result
     match read {
         Read::Snapshot { bytes, end_offset, epoch } => {
             let image = read_snapshot(link, bytes, end_offset)?;
+            // A removed replica may have returned in the records that the snapshot skips.
+            position.removals = position.removals.take().map(|_| PastRemovals::default());
             position.changes = everything(&position.image, &image);
             (position.image, position.epoch) = (image, epoch);
         }
         Read::Batches(records) if records.is_empty() => {}
         Read::Batches(records) => {
             let mut delta = Delta::new(&position.image);
-            let epoch = apply_batches(link, &mut delta, records)?;
+            let epoch = apply_batches(link, &mut delta, &mut position.removals, records)?;
             let (_, image, changes) = delta.into_parts();
             merge(&mut position.changes, changes);
             position.image = image;
@@ -244,7 +254,12 @@ async fn with_heartbeat_if_overdue<T>(
 }
 
 /// Applies batches to a delta; returns the epoch of the last one.
-fn apply_batches(link: &ControllerLink, delta: &mut Delta, records: Bytes) -> Result<Option<i32>, Error> {
+fn apply_batches(
+    link: &ControllerLink,
+    delta: &mut Delta,
+    removals: &mut Option<PastRemovals>,
+    records: Bytes,
+) -> Result<Option<i32>, Error> {
     let mut epoch = None;
     for batch in batches(records) {
         let batch = batch?;
@@ -268,7 +283,11 @@ fn apply_batches(link: &ControllerLink, delta: &mut Delta, records: Bytes) -> Re
         for record in batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX)? {
             let record = record?;
             if record.offset.0 >= end {
-                delta.apply(&decode(record.value)?);
+                let record = decode(record.value)?;
+                if let Some(removals) = removals {
+                    removals.observe(link.identity.node_id, delta.image(), &record);
+                }
+                delta.apply(&record);
             }
         }
         delta.skip_offsets((next - delta.image().end_offset).max(0));

@@ -13,9 +13,10 @@ use metadata::{Changes, Image};
 use protocol::Uuid;
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
-use storage::Authority;
+use storage::{Authority, LogDir};
 
 use super::Replicas;
+use crate::cluster::past_removals::PastRemovals;
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::partition::Partition;
 use crate::replication::deleted_files;
@@ -52,6 +53,46 @@ impl Replicas {
             if disk.unless_stalled(&mut deletion).await.is_none() {
                 // Its job is queued, so it precedes that of a new log with the same name.
                 self.host.spawn("delete log", deletion);
+            }
+        }
+    }
+
+    /// Deletes the logs of replicas that were removed while this broker was down. Call it before the first `apply`.
+    pub async fn delete_removed_logs(&self, image: &Image, removals: &PastRemovals) {
+        for (name, dir) in self.log_dirs.found().into_iter().filter(|(name, _)| removals.has_name(name)) {
+            let path = dir.files.partition_dir(&name.0, name.1);
+            let job_path = path.clone();
+            let Ok(Ok(log)) = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &job_path)).await else {
+                continue;
+            };
+            let registered = log.topic_id.and_then(|id| image.topics.partition(id, name.1));
+            // The log stays if its partition is in trouble, because an operator may need it.
+            let may_be_needed =
+                registered.is_some_and(|it| !it.has_leader() || it.replicas.contains(&self.node_id));
+            if may_be_needed || !removals.includes(&name, &log) {
+                continue;
+            }
+            tracing::info!(
+                topic = name.0,
+                partition = name.1,
+                "deleting the log of a replica that was removed while this broker was down"
+            );
+            self.log_dirs.take_found(&name.0, name.1, Some(dir.files.directory_id()));
+            let unique = Uuid::from_random(|| self.host.entropy().u128());
+            let job_dir = Arc::clone(&dir);
+            let mark = move |fs: &Fs| {
+                job_dir.files.mark_deleted(fs, &path, (&name.0, name.1), unique, Authority::Metadata)
+            };
+            match dir.disk.run_slow(mark).await {
+                Ok(Ok(log)) => deleted_files::remove_log_later(
+                    &self.host,
+                    &dir,
+                    log,
+                    self.delete_delay(image),
+                    Authority::Metadata,
+                ),
+                Ok(Err(error)) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
+                Err(_) => return,
             }
         }
     }

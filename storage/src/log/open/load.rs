@@ -110,10 +110,9 @@ impl Recovered {
         for segment in segments[..closed].iter_mut().filter(|segment| segment.end_offset <= durable_end) {
             segment.find_placeholder(fs)?;
         }
-        leader_epochs.find_lost(fs, segments, recovery_point.max(durable_end))?;
+        leader_epochs.confirm_or_rebuild(fs, segments, recovery_point.max(durable_end))?;
         let high_watermark = files.high_watermark;
-        let gaps_end = landmarks.get(Landmark::CopiedGaps).max(landmarks.get(Landmark::Compacted));
-        let gaps_end = if files.is_foreign { i64::MAX } else { gaps_end };
+        let gaps_end = if files.is_foreign { i64::MAX } else { landmarks.gaps_end() };
         let place = recover::Place {
             dir,
             recovery_point,

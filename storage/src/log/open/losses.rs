@@ -132,8 +132,7 @@ impl Listing<'_> {
         for segment in segments.iter_mut().filter(|segment| is_checked(segment.end_offset)) {
             if let Some(start) = segment.gap_start(fs)? {
                 let gap = start..segment.end_offset;
-                segment.time_index.check(fs)?;
-                let indexed = segment.time_index.last().map(|(_, offset)| offset);
+                let indexed = segment.lost_indexed_offset(fs, &gap)?;
                 if gap.end > compacted_to || lost_bases.iter().chain(&indexed).any(|one| gap.contains(one)) {
                     self.fill(fs, &gap)?;
                     is_filled = true;

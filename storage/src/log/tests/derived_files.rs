@@ -74,3 +74,16 @@ fn a_transaction_index_that_a_truncation_has_emptied_is_not_damaged() {
         assert!(!index.find_damage(fs, true).expect("read"));
     });
 }
+
+#[test]
+fn damaged_leader_epochs_do_not_return_when_their_checksum_is_lost_later() {
+    on_disk(|fs| {
+        write_log(fs, "t-0");
+        let dir = Path::new("/d/t-0");
+        fs.atomic_write(&dir.join("leader-epoch-checkpoint"), b"0\n1\n77 0\n").expect("written");
+        let rebuilt = reopen(fs, "t-0", false).leader_epochs().to_vec();
+        let checksum = fs.list(dir).expect("listed").into_iter().find(|name| name.ends_with(".crc"));
+        fs.remove_file(&dir.join(checksum.expect("it exists"))).expect("removed");
+        assert_eq!(reopen(fs, "t-0", false).leader_epochs(), rebuilt);
+    });
+}

@@ -377,7 +377,7 @@ fn aborted_transactions_come_back_after_all_their_files_were_removed() {
         let mut log = open_with(fs, &LogFiles { recovery_point: 60, ..files_of("a-0", true) });
         assert_eq!(aborts(fs, &log), written);
         remove_named(fs, ".txn");
-        log.restore_txn_indexes(fs).expect("rebuilt");
+        log.replace_lost_files(fs).expect("rebuilt");
         assert_eq!(aborts(fs, &log), written);
     });
 }
@@ -457,5 +457,35 @@ fn a_copy_of_a_compacted_log_claims_no_leader_epoch_for_its_gaps() {
                 .expect("appended");
             assert_eq!(log.complete_leader_epochs(), [complete]);
         }
+    });
+}
+
+#[test]
+fn a_read_does_not_create_a_removed_segment_and_the_log_stays_usable() {
+    on_disk(|fs| {
+        ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+        let [mut log, mut source] = ["a-0", "b-0"].map(|name| open_with(fs, &committed(name)));
+        [0, 48].iter().for_each(|number| remove(fs, "a-0", *number, false));
+        assert!(read_all(fs, &mut log).is_err() && !fs.exists(&segment_path("a-0", 0)));
+        for log in [&mut log, &mut source] {
+            let retention = Retention { age_ms_max: Some(1 << 40), size_bytes_max: None };
+            assert_eq!(log.delete_unless_held(fs, retention, None, 0).expect("read"), 0);
+            log.roll(fs).expect("rolled");
+        }
+        assert_eq!(scrub(fs, &mut log).len(), 2);
+        repair(fs, &mut log, &mut source);
+    });
+}
+
+#[test]
+fn a_damaged_time_index_does_not_make_a_compacted_gap_a_loss() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        remove(fs, "a-0", 16, true);
+        let path = segment_path("a-0", 0).with_extension("timeindex");
+        let mut index = fs.read_to_end(&path).expect("read");
+        *index.last_mut().expect("it has an entry") ^= 32;
+        fs.atomic_write(&path, &index).expect("written");
+        assert_eq!(damaged(&open_with(fs, &LogFiles { cleaned_to: 96, ..committed("a-0") })), None);
     });
 }

@@ -192,7 +192,8 @@ async fn discard(
     partition: Arc<Partition>,
     discard: Discard,
 ) -> Result<PartitionResponse, Refusal> {
-    let repairer = Repairer::new(&broker.logs, &broker.log_cleaner, broker.link_security.clone());
+    let repairer =
+        Repairer::new(&broker.logs, &broker.link, &broker.log_cleaner, broker.link_security.clone());
     let (replica, Range { start, end }) = (Arc::clone(&partition), discard.offsets.clone());
     // The task continues if the client disconnects.
     let task = broker
@@ -200,7 +201,9 @@ async fn discard(
         .spawn("discard damaged records", async move { repairer.repair(&replica, Some(&discard)).await });
     let discarded =
         task.await.map_err(|_| failed("the repair has stopped"))?.map_err(|error| match error {
-            RepairError::Unasked(_) => (ErrorCode::ReplicaNotAvailable, error.to_string()),
+            RepairError::Unasked(_) | RepairError::Unverified(_) | RepairError::StillEligible => {
+                (ErrorCode::ReplicaNotAvailable, error.to_string())
+            }
             RepairError::Patch(error) => failed(error),
         })?;
     let remaining = partition.damage();

@@ -180,6 +180,9 @@ fn of_log_dirs(sources: &BrokerSources) -> Vec<Finding> {
         if dir.is_offline() {
             return Some(finding(ProblemKind::LogDirOffline, name(path), ""));
         }
+        if dir.disk.is_stalled() {
+            return Some(finding(ProblemKind::LogDirOffline, name(path), "its disk does not respond"));
+        }
         if dir.room.is_short() {
             let detail = dir.room.too_few_inodes().map(|free| format!("only {free} inodes are free"));
             return Some(finding(ProblemKind::LogDirFull, name(path), detail.unwrap_or_default()));

@@ -1,0 +1,75 @@
+//! Replaces a whole log whose damage no exact batches can repair, because the replicas are compacted differently.
+//!
+//! ```text
+//!   verify the leader or its successor --> stop fetching --> leave the ISR and the ELR --> set the log aside --> fetch
+//! ```
+//! **Invariant:** the log is emptied only in a leader epoch in which it has sent no fetch and is not eligible. So the
+//! cluster does not count on its records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::cluster::controller_link::ControllerLink;
+use broker::partition::Partition;
+use broker::replication::local_logs::LocalLogs;
+use broker::replication::peers::{CopyError, Peers};
+use metadata::Image;
+use protocol::messages::alter_partition_request::PartitionData;
+
+/// Shorter than the pause of `Partition::begin_restoring`.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The other in-sync replica that leads or would lead next, if it reads all records from the local start on without
+/// finding damage.
+pub(super) async fn find_intact_replica(
+    logs: &LocalLogs,
+    peers: &Peers,
+    partition: &Partition,
+) -> Result<Option<i32>, CopyError> {
+    let Some(&broker) = logs.other_isr_members(&logs.metadata.current(), partition.id).first() else {
+        return Ok(None);
+    };
+    let mut offset = partition.local_start().max(partition.offsets().log_start).0;
+    let mut committed_end = i64::MAX;
+    while offset < committed_end {
+        let range = peers.copy(broker, partition, offset..i64::MAX).await?;
+        // A copy begins after damage.
+        if !range.offsets.contains(&offset) {
+            return Ok(None);
+        }
+        offset = range.offsets.end;
+        committed_end = committed_end.min(range.committed_end);
+        partition.continue_restoring();
+    }
+    Ok(Some(broker))
+}
+
+/// Takes a replica out of the ISR and the ELR. Returns the new leader epoch, if `intact` leads in it.
+pub(super) async fn withdraw(
+    logs: &LocalLogs,
+    link: &ControllerLink,
+    partition: &Partition,
+    intact: i32,
+) -> Option<i32> {
+    partition.begin_restoring();
+    let registered =
+        |image: &Image| image.topics.partition(partition.id.topic_id, partition.id.partition).cloned();
+    let before = registered(&logs.metadata.current())?;
+    let data = PartitionData {
+        partition_index: partition.id.partition,
+        leader_epoch: before.leader_epoch,
+        partition_epoch: before.partition_epoch,
+        leaves_isr: true,
+        min_leader_epoch: before.leader_epoch + 1,
+        ..Default::default()
+    };
+    broker::replication::isr_changes::request_once(link, partition, data).await;
+    let has_new_epoch =
+        |image: &Arc<Image>| registered(image).is_none_or(|it| it.leader_epoch > before.leader_epoch);
+    let clock = logs.host.clock();
+    logs.metadata.wait_for(clock, clock.now() + WITHDRAWAL_TIMEOUT, has_new_epoch).await;
+    let after = registered(&logs.metadata.applied())?;
+    let is_eligible = after.isr.iter().chain(&after.elr).any(|id| *id == logs.config.node_id);
+    (after.leader_epoch > before.leader_epoch && after.leader == intact && !is_eligible)
+        .then_some(after.leader_epoch)
+}
