@@ -1,7 +1,7 @@
 //! Runs the life of one cluster, as its seed determines (`chaos/plan.rs`).
 //!
 //! ```text
-//!   start -+- 30 faults - heal - a lasting fault - heal -+- checks - restarts, with damaged files - delete the topics
+//!   start -+- 30 faults - heal - lasting faults -- heal -+- checks - restarts, with damaged files - delete the topics
 //!          '- producers, consumers, a group, operations -'
 //! ```
 //!
@@ -10,19 +10,24 @@
 //! | Nothing acknowledged is lost, repeated or changed. Nothing deleted or aborted returns. | `history`, `life`, `invariants` |
 //! | Writes succeed while one node has a lasting fault. | `chaos/lasting.rs` |
 //! | No node reports damage or exits without a cause. | `chaos/ending.rs`, `chaos/faults.rs` |
-//! | Deleted topics leave no files or descriptors. | `chaos/ending.rs` |
+//! | A running node reports a partition that stays unwritable. | `chaos/trouble.rs` |
+//! | Deleted topics leave no files, objects, tasks or descriptors. | `chaos/leftovers.rs` |
 
 mod aimed;
 mod clocks;
 mod ending;
 mod faults;
 mod lasting;
+mod leftovers;
+mod nodes;
+mod overlaps;
 mod plan;
 pub mod restores;
 pub mod shares;
 pub mod streams;
 pub mod tiered;
 pub mod transactions;
+mod trouble;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,6 +46,7 @@ use crate::group_sim::{self, Group};
 use crate::history::{self, Anomaly, Event, Log};
 pub use clocks::RETENTION;
 use faults::Stopped;
+pub use overlaps::Overlaps;
 use plan::Plan;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -60,12 +66,14 @@ const FAULTS_OF_A_SEED: u32 = 30;
 const SHOWN: usize = 3;
 
 /// What a run ended with.
+#[derive(Default)]
 pub struct Outcome {
     pub trace: u64,
     /// A sentence for each promise that was broken.
     pub broken: Vec<String>,
     /// How often each thing happened that must happen now and then, or a run shows nothing: each kind of fault, and what clients got.
     pub happened: BTreeMap<&'static str, usize>,
+    pub overlaps: Overlaps,
 }
 
 /// In `Outcome::happened`.
@@ -83,6 +91,8 @@ struct Chaos {
     weights: Vec<u64>,
     witness: Witness,
     stopped: Stopped,
+    operator: nodes::Operator,
+    overlaps: Overlaps,
     /// How often each fault took effect.
     struck: BTreeMap<&'static str, usize>,
 }
@@ -110,7 +120,11 @@ pub fn run_in_zones(seed: u64, broken: Broken) -> Outcome {
     start(seed, Plan::of_replication(seed), broken).go(&["three", "four"])
 }
 
-fn start(seed: u64, Plan { layout, protocol, weights, mix }: Plan, broken: Broken) -> Chaos {
+fn start(
+    seed: u64,
+    Plan { layout, protocols, weights, node_operations, mix }: Plan,
+    broken: Broken,
+) -> Chaos {
     tracing::info!("{layout:?} {mix:?}");
     let cluster = Cluster::start(seed, layout, broken);
     let security = layout.is_secured.then(security::client);
@@ -132,15 +146,35 @@ fn start(seed: u64, Plan { layout, protocol, weights, mix }: Plan, broken: Broke
         brokers: cluster.addresses(),
         topic_id: client.promises().topics[group_sim::TOPIC],
         ledger: Ledger::default(),
-        counts_generations: true,
+        counts_generations: protocols.len() == 1,
         security,
     };
-    let members = Some(Members::start(group, protocol));
-    let (witness, stopped, struck) = Default::default();
-    Chaos { cluster, client, members, topics, weights, witness, stopped, struck }
+    let members = Some(Members::start(group, protocols));
+    let mut chaos = Chaos { members, topics, weights, ..Chaos::new(cluster, client) };
+    chaos.operator.operations = node_operations;
+    chaos
 }
 
 impl Chaos {
+    fn new(cluster: Cluster, client: Client) -> Chaos {
+        Chaos {
+            cluster,
+            client,
+            members: None,
+            topics: Vec::new(),
+            weights: faults::usual_weights(),
+            witness: Witness::default(),
+            stopped: Stopped::default(),
+            operator: nodes::Operator::default(),
+            overlaps: Overlaps::new(),
+            struck: BTreeMap::new(),
+        }
+    }
+
+    fn count(&mut self, event: &'static str) {
+        *self.struck.entry(event).or_default() += 1;
+    }
+
     fn go(&mut self, more_writers: &[&'static str]) -> Outcome {
         let topic_id = self.client.promises().topics[TOPIC];
         let mut writers = self.start_clients(topic_id);
@@ -151,10 +185,13 @@ impl Chaos {
         }
         writers.extend(self.topics.iter().flat_map(life::Topic::start));
         self.let_pass(SECOND);
+        let first_tasks = self.tasks();
         for _ in 0..FAULTS_OF_A_SEED {
-            self.fault();
-            let passing = self.millis(900);
-            self.let_pass(passing);
+            let fault = self.fault();
+            self.during(fault, |chaos| {
+                chaos.operate_nodes();
+                chaos.let_pass(chaos.millis(900));
+            });
             self.witness
                 .broken
                 .extend(self.check_no_alarm().err().filter(|_| self.witness.broken.is_empty()));
@@ -185,18 +222,17 @@ impl Chaos {
         };
         let happened = self.happened();
         if at_the_end.is_empty() && !self.topics.is_empty() {
-            at_the_end.extend(self.check_no_alarm().and_then(|()| self.check_ending()).err());
-            at_the_end.extend(self.check_clients(topic_id));
+            at_the_end.extend(self.check_no_alarm().and_then(|()| self.check_ending(&first_tasks)).err());
         }
         let mut broken = self.witness.broken.clone();
         broken.extend(invariants::one_controller_per_term::check(&self.cluster.active_log));
         broken.extend(at_the_end);
         broken.extend(self.client.promises().broken.clone());
-        Outcome { trace: self.cluster.world.trace_hash(), broken, happened }
+        Outcome { trace: self.cluster.world.trace_hash(), broken, happened, overlaps: self.overlaps.clone() }
     }
 
     fn endure_lasting_fault(&mut self) {
-        if self.topics.is_empty() || self.cluster.brokers.len() == 1 {
+        if self.topics.is_empty() {
             return;
         }
         self.restart_failing();
@@ -206,10 +242,12 @@ impl Chaos {
             [invariants::in_sync::unready(&chaos.cluster), chaos.cluster.lagging_controllers()].concat()
         });
         let broken = match unready.is_empty() {
-            true => self.check_progress(),
+            true if self.cluster.brokers.len() == 1 => self.check_reports(),
+            true => self.check_progress().or_else(|| self.check_reports()),
             false => Some(format!("not ready {RECOVERY_MAX:?} after the last fault: {unready:?}")),
         };
         self.witness.broken.extend(broken);
+        self.cluster.world.driver().end_delay();
         self.heal();
     }
 
@@ -246,6 +284,7 @@ impl Chaos {
         let is_acknowledged = |event: &&Event| matches!(event, Event::Acknowledged { .. });
         let mut happened: BTreeMap<&'static str, usize> = faults::names().map(|name| (name, 0)).collect();
         happened.extend(lasting::FAULTS.map(|(name, _)| (name, 0)));
+        happened.insert(trouble::REPORTED, 0);
         happened.extend(&self.struck);
         for (event, times) in self.topics.iter().flat_map(|topic| topic.happened.lock().clone()) {
             *happened.entry(event).or_default() += times;

@@ -36,6 +36,8 @@ pub struct Promises {
     pub elections: usize,
     pub moves: usize,
     pub relocations: usize,
+    /// No client chooses this broker for a replica.
+    pub draining: Option<i32>,
     /// The actions of writers and readers of one topic, and their results.
     pub history: Vec<Event>,
     /// Offsets that a group committed.
@@ -237,6 +239,7 @@ impl Client {
     /// Up to three random brokers.
     pub fn some_replicas(&self) -> Vec<i32> {
         let mut replicas: Vec<i32> = self.brokers.iter().map(|(id, _)| *id).collect();
+        replicas.retain(|id| self.promises().draining != Some(*id));
         while replicas.len() > 3 {
             replicas.remove(self.below(replicas.len() as u64) as usize);
         }

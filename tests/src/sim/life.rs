@@ -17,47 +17,60 @@ use std::sync::Arc;
 
 use host::{Mutex, Task};
 
-pub(crate) use self::administrator::Operation;
+use self::administrator::Operation;
 use self::model::TopicModel;
 use super::client::Client;
 use super::connections::Endpoints;
+use crate::random::Random;
 
 const TABLE: &str = "life-table";
 const EVENTS: &str = "life-events";
-pub(crate) const TOPICS: [&str; 2] = [TABLE, EVENTS];
-const PARTITIONS_MAX: i32 = 3;
+pub const TOPICS: [&str; 2] = [TABLE, EVENTS];
+const PARTITIONS_MAX: i32 = 4;
 
 /// What one seed does with the topics.
 #[derive(Clone, Debug)]
-pub(crate) struct Mix {
+pub struct Mix {
     /// An operation is listed more often if it is more likely.
-    pub(crate) operations: Vec<Operation>,
-    pub(crate) late_percent: u64,
-    pub(crate) has_transactions: bool,
+    operations: Vec<Operation>,
+    late_percent: u64,
+    has_transactions: bool,
     pub(crate) is_tiered: bool,
+}
+
+impl Mix {
+    pub fn draw(random: &mut Random, is_tiered: bool) -> Mix {
+        let repeat = |operation| vec![operation; random.one_of(&[0, 0, 1, 1, 4])];
+        Mix {
+            operations: Operation::ALL.into_iter().flat_map(repeat).collect(),
+            late_percent: random.one_of(&[0, 40, 40, 90]),
+            has_transactions: random.once_in(2),
+            is_tiered,
+        }
+    }
 }
 
 /// One name, which several topics have in turn.
 #[derive(Clone)]
-pub(crate) struct Topic {
+pub struct Topic {
     name: &'static str,
     mix: Mix,
     endpoints: Endpoints,
     client: Client,
     model: Arc<Mutex<TopicModel>>,
     /// How often each operation has succeeded.
-    pub(crate) happened: Arc<Mutex<BTreeMap<&'static str, usize>>>,
+    pub happened: Arc<Mutex<BTreeMap<&'static str, usize>>>,
 }
 
 impl Topic {
-    pub(crate) fn new(name: &'static str, mix: &Mix, endpoints: Endpoints, client: &Client) -> Topic {
+    pub fn new(name: &'static str, mix: &Mix, endpoints: Endpoints, client: &Client) -> Topic {
         let events = Operation::ALL.map(Operation::event).into_iter().chain(writers::EVENTS);
         let happened = Arc::new(Mutex::new(events.map(|event| (event, 0)).collect()));
         Topic { name, mix: mix.clone(), endpoints, client: client.clone(), model: Arc::default(), happened }
     }
 
     /// The tasks end when the client is stopped.
-    pub(crate) fn start(&self) -> Vec<Task<()>> {
+    pub fn start(&self) -> Vec<Task<()>> {
         let host = &self.endpoints.host;
         let mut tasks = vec![
             host.spawn("administrator", self.connect().administer()),
@@ -74,12 +87,19 @@ impl Topic {
     }
 
     /// This topic on new connections.
-    pub(crate) fn connect(&self) -> Topic {
+    pub fn connect(&self) -> Topic {
         Topic { client: self.client.through(self.endpoints.connect().client), ..self.clone() }
     }
 
     fn count(&self, event: &'static str) {
         *self.happened.lock().entry(event).or_default() += 1;
+    }
+
+    /// Sometimes only two brokers, so that replicas leave and return in a cluster of three too.
+    fn some_replicas(&self) -> Vec<i32> {
+        let mut replicas = self.client.some_replicas();
+        replicas.truncate(if self.client.below(3) == 0 { 2 } else { 3 });
+        replicas
     }
 
     fn some_partition(&self) -> i32 {

@@ -14,21 +14,22 @@ const MEMBERS: usize = 3;
 /// See the module.
 pub struct Members {
     pub group: Group,
-    protocol: Protocol,
+    protocols: &'static [Protocol],
     running: Vec<Running>,
     names: usize,
 }
 
 impl Members {
-    pub fn start(group: Group, protocol: Protocol) -> Members {
-        let mut members = Members { group, protocol, running: Vec::new(), names: 0 };
+    pub fn start(group: Group, protocols: &'static [Protocol]) -> Members {
+        let mut members = Members { group, protocols, running: Vec::new(), names: 0 };
         members.running = (0..MEMBERS).map(|_| members.start_one()).collect();
         members
     }
 
     fn start_one(&mut self) -> Running {
+        let protocol = self.protocols[self.names.saturating_sub(MEMBERS - 1) % self.protocols.len()];
         self.names += 1;
-        member::start(&format!("m{}", self.names), self.protocol, &self.group)
+        member::start(&format!("m{}", self.names), protocol, &self.group)
     }
 
     /// One of them leaves, and another one comes.

@@ -31,7 +31,7 @@ pub fn outcome(run: Run, seed: u64, broken: Broken) -> Outcome {
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied());
         let broken = vec![format!("panic: {}", message.unwrap_or_default())];
-        Outcome { trace: 0, broken, happened: BTreeMap::new() }
+        Outcome { broken, ..Outcome::default() }
     })
 }
 

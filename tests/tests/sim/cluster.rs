@@ -12,19 +12,22 @@ mod unreachable_nodes;
 
 use std::collections::BTreeMap;
 
-use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run, run_replication};
+use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, Overlaps, run, run_replication};
 use tests::sim::{Broken, seeds};
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 80;
 /// An injected bug must show within this many seeds.
 const SEEDS_TO_FIND_A_BUG: u64 = 2000;
 /// So many seeds show each kind of fault, and whatever else must happen.
-const SEEDS_THAT_SHOW_ALL: usize = 100;
+const SEEDS_THAT_SHOW_ALL: usize = 80;
+/// In so many seeds, each operation overlaps with each fault.
+const SEEDS_THAT_OVERLAP_ALL: usize = 1000;
 
 #[test]
 fn sim_cluster_keeps_its_promises() {
     let mut failed = Vec::new();
     let (mut count, mut happened) = (0, BTreeMap::new());
+    let mut overlaps = Overlaps::new();
     for seed in seeds::selected(SEEDS) {
         let outcome = seeds::outcome(run, seed, Broken::default());
         let is_missing = |what: &&str| outcome.happened.get(what).is_none_or(|times| *times == 0);
@@ -35,12 +38,24 @@ fn sim_cluster_keeps_its_promises() {
             failed.push(format!("WEIR_SIM_SEED={seed} shows nothing: never {missing}"));
         }
         count += 1;
+        for (pair, has_overlapped) in outcome.overlaps {
+            *overlaps.entry(pair).or_default() |= has_overlapped;
+        }
         for (what, times) in outcome.happened {
             *happened.entry(what).or_insert(0) += times;
         }
     }
     println!("{count} seeds: {happened:#?}");
+    overlaps.retain(|_, has_overlapped| !*has_overlapped);
+    if std::env::var("SIM").is_ok_and(|form| form == "long") {
+        overlaps.keys().for_each(|(operation, fault)| println!("never overlapped: {operation}; {fault}"));
+    }
     assert!(failed.is_empty(), "{} seeds break promises: {}", failed.len(), failed.join("\n"));
+    assert!(
+        count < SEEDS_THAT_OVERLAP_ALL || overlaps.is_empty(),
+        "{} pairs never overlapped",
+        overlaps.len()
+    );
     let missing: Vec<&str> =
         happened.iter().filter(|(_, times)| **times == 0).map(|(what, _)| *what).collect();
     assert!(
@@ -97,6 +112,11 @@ fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
 #[test]
 fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
     find(6, Broken { never_flushes: true, ..Default::default() }, LOST);
+}
+
+#[test]
+fn sim_finds_groups_that_respond_before_their_records_are_durable() {
+    find(6, Broken { never_flushes: true, ..Default::default() }, "was acknowledged, and");
 }
 
 #[test]

@@ -12,7 +12,6 @@ mod delivery;
 mod dispatcher;
 mod full_disks;
 mod group_lag;
-mod groups;
 mod hung_controller;
 mod kinesis;
 mod parcels;

@@ -74,7 +74,7 @@ fn run(seed: u64, broken: Broken) -> Outcome {
     rig.assert_converges();
     rig.assert_has_all_records();
     happened.insert(MOVED, rig.watcher.started.len());
-    Outcome { trace: rig.cluster.world.trace_hash(), broken: Vec::new(), happened }
+    Outcome { trace: rig.cluster.world.trace_hash(), happened, ..Outcome::default() }
 }
 
 #[test]

@@ -40,18 +40,7 @@ impl Chaos {
     pub(super) fn with_aimed_faults(cluster: Cluster) -> Chaos {
         let client = Endpoints::of(&cluster).connect().client;
         cluster.disturb_replication(&client);
-        let (witness, stopped) = Default::default();
-        let struck = AIMED_FAULTS.map(|(name, _)| (name, 0)).into();
-        Chaos {
-            cluster,
-            client,
-            members: None,
-            witness,
-            stopped,
-            struck,
-            weights: super::faults::usual_weights(),
-            topics: Vec::new(),
-        }
+        Chaos { struck: AIMED_FAULTS.map(|(name, _)| (name, 0)).into(), ..Chaos::new(cluster, client) }
     }
 
     pub(super) fn create_topic(&self, name: &'static str, partitions: i32) -> Uuid {
@@ -95,7 +84,7 @@ impl Chaos {
         let (name, strike) = AIMED_FAULTS[self.below(AIMED_FAULTS.len() as u64) as usize];
         if strike(self, broker) {
             tracing::info!("{:?} {name}: {broker}", self.cluster.world.now());
-            *self.struck.entry(name).or_default() += 1;
+            self.count(name);
         }
     }
 
@@ -140,6 +129,6 @@ impl Chaos {
         broken.extend(self.witness.broken.iter().cloned());
         happened.extend(&self.struck);
         happened.extend(self.cluster.replication_events());
-        Outcome { trace: self.cluster.world.trace_hash(), broken, happened }
+        Outcome { trace: self.cluster.world.trace_hash(), broken, happened, ..Outcome::default() }
     }
 }

@@ -7,25 +7,73 @@ use std::sync::atomic::Ordering;
 
 use host::Fs;
 use host::sim::CrashKind;
+use protocol::messages::DescribeProducersRequest;
+use protocol::messages::describe_producers_request::TopicRequest;
+use protocol::stored_batches::{COMPARE, VERIFY};
 
-use super::{Chaos, LIMIT, RECOVERY_MAX, SECOND};
+use super::leftovers::{Tasks, WAITING_TASKS};
+use super::{Chaos, LIMIT, RECOVERY_MAX, SECOND, TOPIC};
 use crate::random::Random;
+use crate::sim::connections::Endpoints;
 use crate::sim::harm::{self, Files, Harm};
 use crate::sim::invariants::in_sync;
 use crate::sim::life;
 
+#[derive(Clone, Copy)]
+enum Damage {
+    None,
+    DerivedFiles,
+    SegmentsOf(i32),
+}
+
 impl Chaos {
     /// Returns the first broken promise. The writers must have ended.
-    pub(super) fn check_ending(&mut self) -> Result<(), String> {
+    pub(super) fn check_ending(&mut self, first_tasks: &Tasks) -> Result<(), String> {
         self.audit()?;
-        self.check_descriptors()?;
-        for has_damage in [false, true, true] {
-            let harms = self.restart_all(has_damage);
+        // A restart would hide these leaks.
+        self.check_tasks(first_tasks, WAITING_TASKS)?;
+        if !self.cluster.is_tiered() {
+            self.check_descriptors()?;
+        }
+        for damage in [Damage::None, Damage::DerivedFiles, Damage::DerivedFiles] {
+            let harms = self.restart_all(damage);
             let checked = self.audit().and_then(|()| self.check_no_alarm());
             checked.map_err(|fault| format!("{fault}, after a restart with the damage {harms:?}"))?;
         }
-        self.delete_topics()?;
-        self.check_descriptors()
+        self.check_no_strays()?;
+        if self.cluster.brokers.len() > 1 {
+            let victim = self.a_broker();
+            let harms = self.restart_all(Damage::SegmentsOf(victim));
+            self.verify(victim);
+            self.audit().map_err(|fault| format!("{fault}, after a restart with the damage {harms:?}"))?;
+        }
+        let topic_id = self.client.promises().topics[TOPIC];
+        self.check_clients(topic_id).pop().map_or(Ok(()), Err)?;
+        self.check_leftovers(first_tasks)
+    }
+
+    /// What `weir partition verify` does. No start reads all records.
+    fn verify(&mut self, id: i32) {
+        self.wait(RECOVERY_MAX, |chaos| in_sync::unready(&chaos.cluster));
+        let replicas =
+            self.cluster.live_brokers().get(&id).map(|broker| broker.replicas.all()).unwrap_or_default();
+        for replica in replicas.iter().filter(|replica| life::TOPICS.contains(&&*replica.topic)) {
+            for batch_action in [VERIFY, COMPARE] {
+                let topics = vec![TopicRequest {
+                    name: replica.topic.clone(),
+                    partition_indexes: vec![replica.id.partition],
+                }];
+                let request = DescribeProducersRequest {
+                    topics,
+                    batch_action,
+                    from_offset: 0,
+                    to_offset: i64::MAX,
+                    ..Default::default()
+                };
+                let node = Endpoints::of(&self.cluster).connect().client.node(id).expect("it is a broker");
+                drop(self.cluster.world.block_on(LIMIT, async move { node.call(&request).await }));
+            }
+        }
     }
 
     fn audit(&mut self) -> Result<(), String> {
@@ -43,7 +91,7 @@ impl Chaos {
         faults.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// No broker may report damaged records, because the run damages none.
+    /// No broker may report damaged records, until the run damages some.
     pub(super) fn check_no_alarm(&self) -> Result<(), String> {
         for (id, broker) in self.cluster.live_brokers() {
             for dir in broker.log_dirs.all().map(|dir| dir.files.path()) {
@@ -56,7 +104,7 @@ impl Chaos {
     }
 
     /// Returns the damage that it has done meanwhile.
-    fn restart_all(&mut self, has_damage: bool) -> Vec<String> {
+    fn restart_all(&mut self, damage: Damage) -> Vec<String> {
         let ids: Vec<i32> = self.cluster.machines().map(|(id, _)| *id).collect();
         let is_clean = self.below(2) == 0;
         tracing::info!(is_clean, "{:?} all nodes restart", self.cluster.world.now());
@@ -68,10 +116,15 @@ impl Chaos {
         self.stopped.down.clear();
         ids.iter().for_each(|id| drop(self.cluster.machine(*id).restart()));
         let mut harms = Vec::new();
-        for (id, _) in self.cluster.brokers.iter().filter(|_| has_damage) {
+        for (id, _) in &self.cluster.brokers {
+            let harm = match damage {
+                Damage::DerivedFiles => harm_each_log,
+                Damage::SegmentsOf(victim) if victim == *id => harm_segments,
+                _ => continue,
+            };
             let random = Random::new(self.cluster.world.random());
             harms.extend(
-                self.on_disk(*id, |fs| harm_each_log(fs, random)).iter().map(|harm| format!("{id}: {harm}")),
+                self.on_disk(*id, move |fs| harm(fs, random)).iter().map(|harm| format!("{id}: {harm}")),
             );
         }
         ids.iter().for_each(|id| self.cluster.run(*id));
@@ -80,44 +133,24 @@ impl Chaos {
         harms
     }
 
-    fn on_disk<T: Send + 'static>(&self, id: i32, job: impl FnOnce(&Fs) -> T + Send + 'static) -> T {
+    pub(super) fn on_disk<T: Send + 'static>(
+        &self,
+        id: i32,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> T {
         let disk = self.cluster.machine(id).host().disk(Path::new("/"));
         let done = self.cluster.world.block_on(LIMIT, async move { disk.run_slow(job).await });
         done.expect("the disk responds").expect("the machine is up")
     }
-
-    fn delete_topics(&mut self) -> Result<(), String> {
-        for topic in self.topics.iter().map(life::Topic::connect) {
-            let deleted = self.cluster.world.block_on(LIMIT, async move { topic.delete().await });
-            deleted.map_err(|stuck| format!("a topic cannot be deleted: {stuck}"))?;
-        }
-        let remaining = |chaos: &Chaos| {
-            let logs = chaos.cluster.brokers.iter().flat_map(|(id, _)| chaos.on_disk(*id, logs_of_life));
-            logs.map(|log| format!("files pile up: {log}")).collect()
-        };
-        self.wait(2 * RECOVERY_MAX, remaining).pop().map_or(Ok(()), Err)
-    }
-
-    fn check_descriptors(&mut self) -> Result<(), String> {
-        // The bounded cache of downloaded blocks consists of such files.
-        if self.cluster.is_tiered() {
-            return Ok(());
-        }
-        let leaking = |chaos: &Chaos| {
-            let machines = chaos.cluster.machines().filter(|(_, machine)| machine.open_removed_files() > 0);
-            machines.map(|(id, _)| format!("descriptors pile up: {id} keeps removed files open")).collect()
-        };
-        self.wait(2 * RECOVERY_MAX, leaking).pop().map_or(Ok(()), Err)
-    }
 }
 
-/// The directories of the topics of `life`. Stray logs are left out: the manual says that they stay.
+/// The directories of the topics of `life`.
 fn logs_of_life(fs: &Fs) -> Vec<String> {
     let mut logs = Vec::new();
     for dir in ["/data", "/other"] {
         let names = fs.list(Path::new(dir)).expect("the log dir exists").into_iter();
         let of_life = names.filter(|name| life::TOPICS.iter().any(|topic| name.starts_with(topic)));
-        logs.extend(of_life.filter(|name| !name.ends_with("-stray")).map(|name| format!("{dir}/{name}")));
+        logs.extend(of_life.filter(|name| !name.contains('.')).map(|name| format!("{dir}/{name}")));
     }
     logs
 }
@@ -136,6 +169,19 @@ fn harm_each_log(fs: &Fs, mut random: Random) -> Vec<String> {
             harm.apply(fs);
             harms.push(format!("{:?} {path}", harm.kind));
         }
+    }
+    harms
+}
+
+/// Harms one segment of each log.
+fn harm_segments(fs: &Fs, mut random: Random) -> Vec<String> {
+    let mut harms = Vec::new();
+    for log in logs_of_life(fs) {
+        let mut files = harm::read_files(fs, Path::new(&log));
+        files.retain(|path, _| harm::file_type(path) == "log");
+        let harm = Harm::choose(&mut random, &files, &Files::new());
+        harm.apply(fs);
+        harms.push(format!("{:?} {}", harm.kind, harm.path));
     }
     harms
 }

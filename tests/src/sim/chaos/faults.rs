@@ -21,7 +21,7 @@ use super::Chaos;
 
 /// Something that may happen.
 struct Fault {
-    /// How likely it is beside the others.
+    /// How likely it is beside the others. With 0, only `Plan::draw` selects it.
     weight: u64,
     name: &'static str,
     /// False: not now.
@@ -65,6 +65,10 @@ const FAULTS: &[Fault] = &[
     fault(2, "the network healed", Chaos::heal_network),
     fault(1, "a member of the group was replaced", Chaos::replace_member),
     fault(3, "a machine came back", Chaos::bring_back),
+    fault(0, "a broker died within a disk job", Chaos::crash_within_job),
+    fault(0, "a broker's disk was full", |chaos| chaos.fill_disk(chaos.a_broker())),
+    fault(0, "the network was slow", Chaos::slow_down_network),
+    fault(0, "the clients were cut from a broker", Chaos::cut_clients),
 ];
 
 /// The jobs that work on logs in several steps.
@@ -88,9 +92,13 @@ const BROKER_ENDED: &str = "a broker ended with its disk";
 const CONTROLLER_ENDED: &str = "a controller ended with its disk";
 const DIR_FAILED: &str = "a broker went on without one of its log dirs";
 
+pub(super) fn injected() -> impl Iterator<Item = &'static str> {
+    FAULTS.iter().map(|fault| fault.name)
+}
+
 /// All that is counted here.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    FAULTS.iter().map(|fault| fault.name).chain([BROKER_ENDED, CONTROLLER_ENDED, DIR_FAILED])
+    injected().chain([BROKER_ENDED, CONTROLLER_ENDED, DIR_FAILED])
 }
 
 /// Machines that a fault stopped.
@@ -108,6 +116,7 @@ pub(super) struct Stopped {
     failing: Vec<i32>,
     /// A controller has lost its disk. Another one must not: it is counted among the voters for a while.
     has_lost_controller: bool,
+    has_slow_network: bool,
 }
 
 impl Stopped {
@@ -118,19 +127,22 @@ impl Stopped {
 }
 
 impl Chaos {
-    pub(super) fn fault(&mut self) {
+    /// Returns the fault if it took effect.
+    pub(super) fn fault(&mut self) -> Option<&'static str> {
         let weighted = FAULTS.iter().zip(&self.weights);
         let choices: Vec<&Fault> =
             weighted.flat_map(|(fault, weight)| vec![fault; *weight as usize]).collect();
         let fault = choices[self.below(choices.len() as u64) as usize];
-        if (fault.strike)(self) {
+        let has_struck = (fault.strike)(self);
+        if has_struck {
             tracing::info!("{:?} {}", self.cluster.world.now(), fault.name);
-            *self.struck.entry(fault.name).or_default() += 1;
+            self.count(fault.name);
         }
         // Restart machines often, because a cluster that is completely down tests nothing.
         if self.below(3) == 0 || self.stopped.down.len() + self.stopped.paused.len() > 3 {
             self.bring_back();
         }
+        has_struck.then_some(fault.name)
     }
 
     /// Whether a machine may lose acknowledged records now. If so, it is the only one that may.
@@ -176,7 +188,7 @@ impl Chaos {
         self.take_disk(self.a_broker())
     }
 
-    fn take_disk(&mut self, id: i32) -> bool {
+    pub(super) fn take_disk(&mut self, id: i32) -> bool {
         let is_controller = self.cluster.is_controller(id);
         if is_controller && self.stopped.has_lost_controller || !self.allow_loss(id) {
             return false;
@@ -222,6 +234,40 @@ impl Chaos {
         if !self.stopped.failing.contains(&id) {
             self.stopped.failing.push(id);
         }
+        true
+    }
+
+    /// Another program takes all space. The manual allows a log dir to fail if that interrupts a truncation.
+    pub(super) fn fill_disk(&mut self, id: i32) -> bool {
+        let may = !self.stopped.failing.contains(&id) && !self.stopped.down.contains(&id);
+        if may {
+            self.stopped.failing.push(id);
+            self.cluster
+                .machine(id)
+                .set_disk_faults(DiskFaults { capacity_bytes: 1000, ..DiskFaults::default() });
+        }
+        may
+    }
+
+    /// `let_go` notices the crash.
+    fn crash_within_job(&mut self) -> bool {
+        let machine = self.cluster.machine(self.a_broker());
+        match self.cluster.layout.flushes && self.below(2) == 0 {
+            true => machine.lose_power_after_operations(self.below(200)),
+            false => machine.crash_after_operations(self.below(200)),
+        }
+        true
+    }
+
+    fn slow_down_network(&mut self) -> bool {
+        let min = self.millis(50);
+        self.cluster.world.set_latency(min, min + self.millis(400));
+        self.stopped.has_slow_network = true;
+        true
+    }
+
+    fn cut_clients(&mut self) -> bool {
+        self.cut(self.cluster.world.driver(), self.cluster.machine(self.a_broker()), true);
         true
     }
 
@@ -312,6 +358,9 @@ impl Chaos {
 
     fn heal_network(&mut self) -> bool {
         self.cluster.world.heal_all();
+        if std::mem::take(&mut self.stopped.has_slow_network) {
+            self.cluster.world.set_latency(Duration::from_micros(100), Duration::from_millis(1));
+        }
         true
     }
 
@@ -370,6 +419,10 @@ impl Chaos {
     /// Programs that cannot go on are down; only a bad disk is a reason. So are brokers that have stopped in order: they closed
     /// their logs.
     pub(super) fn let_go(&mut self) {
+        let crashed = self.cluster.machines().filter(|(_, machine)| !machine.is_up()).map(|(id, _)| *id);
+        for id in crashed.collect::<Vec<_>>() {
+            self.kill(id);
+        }
         for (id, why) in self.cluster.take_failed() {
             // Both programs of a combined node may have failed.
             if !self.stopped.failing.contains(&id) && !self.stopped.down.contains(&id) {
@@ -377,7 +430,7 @@ impl Chaos {
             }
             self.crash(id, CrashKind::Process);
             let what = if !self.cluster.is_broker(id) { CONTROLLER_ENDED } else { BROKER_ENDED };
-            *self.struck.entry(what).or_default() += 1;
+            self.count(what);
         }
         self.end_hangs();
         self.restart_what_lacks_a_log_dir();
@@ -399,7 +452,7 @@ impl Chaos {
                 && self.below(LOOKS_PER_RESTART) == 0
                 && self.crash(id, CrashKind::Process)
             {
-                *self.struck.entry(DIR_FAILED).or_default() += 1;
+                self.count(DIR_FAILED);
             }
         }
     }
@@ -429,6 +482,10 @@ impl Chaos {
         }
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        !self.stopped.leaving.is_empty()
+    }
+
     /// Restarts the machines whose disks have failed, because their programs may still end of it.
     pub(super) fn restart_failing(&mut self) {
         for id in self.stopped.failing.clone() {
@@ -438,12 +495,13 @@ impl Chaos {
 
     /// All faults end.
     pub(super) fn heal(&mut self) {
-        self.cluster.world.heal_all();
+        self.heal_network();
         self.cluster.world.set_losses(0);
         // A program that an error has reached may still end of it: `failing` stays.
         for (_, machine) in self.cluster.machines() {
             machine.set_disk_faults(DiskFaults::default());
             machine.end_delay();
+            machine.crash_after_operations(u64::MAX);
         }
         self.stopped.hung.clear();
         for id in std::mem::take(&mut self.stopped.paused) {

@@ -13,7 +13,7 @@ use crate::sim::connections::Endpoints;
 use crate::sim::invariants::in_sync;
 use crate::sim::tiered::requests::{self, OF_TOPIC};
 
-/// No client moves this topic, so each partition keeps two healthy replicas.
+/// No client moves this topic during the fault, so each partition keeps two healthy replicas.
 pub(super) const TOPIC: &str = "steady";
 pub(super) const PARTITIONS: i32 = 3;
 const BROKER_PORT: u16 = 9092;
@@ -21,7 +21,7 @@ const CONTROLLER_PORT: u16 = 9093;
 
 type Strike = fn(&mut Chaos, i32);
 
-pub(super) const FAULTS: [(&str, Strike); 7] = [
+pub(super) const FAULTS: [(&str, Strike); 8] = [
     ("no node could connect to a controller's port", |chaos, id| {
         chaos.block_incoming(id, &[CONTROLLER_PORT])
     }),
@@ -34,6 +34,7 @@ pub(super) const FAULTS: [(&str, Strike); 7] = [
         let faults = DiskFaults { hung_dir: Some("/data".into()), ..DiskFaults::default() };
         chaos.cluster.machine(id).set_disk_faults(faults);
     }),
+    ("a disk stayed full", |chaos, id| _ = chaos.fill_disk(id)),
 ];
 
 impl Chaos {
@@ -41,24 +42,42 @@ impl Chaos {
     pub(super) fn check_progress(&mut self) -> Option<String> {
         // Sessions expire and ISRs shrink before the first attempt, so that a success is not just early.
         let effect_time = self.cluster.layout.session_timeout() + 2 * SECOND;
-        let limit = SECOND * if self.cluster.layout.has_default_times { 60 } else { 20 };
         let id = if self.below(2) == 0 { self.cluster.active_controller() } else { self.a_broker() };
-        let (name, strike) = FAULTS[self.below(FAULTS.len() as u64) as usize];
-        tracing::info!("{:?} {name}: {id}", self.cluster.world.now());
         // It would return the leadership to an unreachable broker within a second.
         self.cluster.world.driver().delay_tasks("elector", 0);
         self.delay_job();
-        strike(self, id);
-        *self.struck.entry(name).or_default() += 1;
-        self.let_pass(effect_time);
-        let endpoints = Endpoints::of(&self.cluster);
-        let progress = self.cluster.world.block_on(limit, async move {
-            join_all((0..PARTITIONS).map(|index| write(endpoints.connect().client, id, index))).await;
-            change_metadata(endpoints.connect().client).await;
-        });
-        self.cluster.world.driver().end_delay();
+        let name = self.strike_lasting(id);
+        self.during(Some(name), |chaos| chaos.let_pass(effect_time));
+        let deadline = self.cluster.world.now() + self.progress_limit();
+        let change = change_metadata(Endpoints::of(&self.cluster).connect().client);
+        if self.accepts_writes(id, self.progress_limit())
+            && self.cluster.world.block_on(deadline.saturating_sub(self.cluster.world.now()), change).is_ok()
+        {
+            return None;
+        }
         let state = in_sync::lacking(&self.cluster).into_iter().filter(|line| line.starts_with(TOPIC));
-        progress.err().map(|_| format!("no progress while {name} ({id}): {:#?}", state.collect::<Vec<_>>()))
+        Some(format!("no progress while {name} ({id}): {:#?}", state.collect::<Vec<_>>()))
+    }
+
+    pub(super) fn progress_limit(&self) -> Duration {
+        SECOND * if self.cluster.layout.has_default_times { 60 } else { 20 }
+    }
+
+    pub(super) fn strike_lasting(&mut self, id: i32) -> &'static str {
+        let (name, strike) = FAULTS[self.below(FAULTS.len() as u64) as usize];
+        tracing::info!("{:?} {name}: {id}", self.cluster.world.now());
+        strike(self, id);
+        self.count(name);
+        name
+    }
+
+    /// Whether each partition acknowledges a record of a client that begins at `first_broker`.
+    pub(super) fn accepts_writes(&self, first_broker: i32, within: Duration) -> bool {
+        let endpoints = Endpoints::of(&self.cluster);
+        let writes =
+            join_all((0..PARTITIONS).map(|index| write(endpoints.connect().client, first_broker, index)));
+        let limited = async move { endpoints.host.clock().timeout(within, writes).await.is_ok() };
+        self.cluster.world.block_on(2 * within, limited).expect("the writes have a time-out")
     }
 
     fn others(&self, id: i32) -> impl Iterator<Item = &Node> {

@@ -3,17 +3,20 @@
 //! A run that leaves most things out repeats the rest often enough to reach their rare combinations.
 
 use super::faults;
+use super::nodes::NodeOperation;
 use crate::group_sim::member::Protocol;
 use crate::random::Random;
-use crate::sim::life::{Mix, Operation};
+use crate::sim::life::Mix;
 use crate::sim::{Layout, tiered};
 
 type Settings = &'static [(&'static str, &'static str)];
 
+const PROTOCOLS: &[Protocol] = &[Protocol::Classic, Protocol::Newer];
 const COMMON: Settings = &[("transaction.state.log.num.partitions", "1")];
 const SHORT_TIMES: Settings = &[
     ("log.segment.delete.delay.ms", "1000"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
+    ("weir.history.interval.ms", "2000"),
     ("remote.log.manager.task.interval.ms", "1000"),
 ];
 const FREQUENT_CHECKPOINTS: Settings = &[
@@ -28,9 +31,11 @@ const ONE_NODE: Settings = &[
 
 pub(super) struct Plan {
     pub(super) layout: Layout,
-    pub(super) protocol: Protocol,
+    /// New members of the group use them in turn.
+    pub(super) protocols: &'static [Protocol],
     /// One for each fault.
     pub(super) weights: Vec<u64>,
+    pub(super) node_operations: Vec<NodeOperation>,
     /// None leaves out the topics of `life`, the lasting fault and the final restarts.
     pub(super) mix: Option<Mix>,
 }
@@ -39,15 +44,19 @@ impl Plan {
     pub(super) fn draw(seed: u64) -> Plan {
         let random = &mut Random::new(seed);
         let mut factor = || random.one_of(&[0, 0, 1, 1, 4]);
-        let weights = faults::usual_weights().into_iter().map(|weight| weight * factor() as u64).collect();
-        let mix = Mix {
-            operations: Operation::ALL.into_iter().flat_map(|operation| vec![operation; factor()]).collect(),
-            late_percent: random.one_of(&[0, 40, 40, 90]),
-            has_transactions: random.once_in(2),
-            is_tiered: random.once_in(4),
-        };
-        let protocol = random.one_of(&[Protocol::Classic, Protocol::Newer]);
-        Plan { layout: draw_layout(random, mix.is_tiered), protocol, weights, mix: Some(mix) }
+        let weights =
+            faults::usual_weights().into_iter().map(|weight| weight.max(1) * factor() as u64).collect();
+        let node_operations = NodeOperation::ALL.into_iter().flat_map(|one| vec![one; factor()]).collect();
+        let is_tiered = random.once_in(4);
+        let mix = Mix::draw(random, is_tiered);
+        let protocols = random.one_of(&[&PROTOCOLS[..1], &PROTOCOLS[1..], PROTOCOLS]);
+        Plan {
+            layout: draw_layout(random, mix.is_tiered),
+            protocols,
+            weights,
+            node_operations,
+            mix: Some(mix),
+        }
     }
 
     /// Separate controllers and all faults, for the runs that examine only replication. The bits of the seed
@@ -65,8 +74,8 @@ impl Plan {
             stamps_records: has_bit(5),
             ..Layout::default()
         };
-        let protocol = if has_bit(2) { Protocol::Newer } else { Protocol::Classic };
-        Plan { layout, protocol, weights: faults::usual_weights(), mix: None }
+        let protocols = if has_bit(2) { &PROTOCOLS[1..] } else { &PROTOCOLS[..1] };
+        Plan { layout, protocols, weights: faults::usual_weights(), node_operations: Vec::new(), mix: None }
     }
 }
 

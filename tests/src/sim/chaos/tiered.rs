@@ -89,7 +89,7 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
         chaos.strike_during_request(round % 3 == 1);
         chaos.finish_round();
         if round % 3 == 2 && chaos.below(2) == 0 && chaos.take_disk_of_broker() {
-            *chaos.struck.entry(DISK_REPLACED).or_default() += 1;
+            chaos.count(DISK_REPLACED);
             chaos.bring_back();
         }
     }
@@ -190,7 +190,7 @@ impl Chaos {
             self.cut_from_controllers(id);
             self.let_pass(3 * SECOND + self.millis(1500));
             self.resume(id);
-            *self.struck.entry(SUPERSEDED).or_default() += 1;
+            self.count(SUPERSEDED);
         }
     }
 

@@ -188,7 +188,7 @@ impl Chaos {
         self.let_pass(self.millis(100));
         if self.kill(coordinator) {
             tracing::info!("{:?} {LOST_DECISION}: {step:?}", self.cluster.world.now());
-            *self.struck.entry(LOST_DECISION).or_default() += 1;
+            self.count(LOST_DECISION);
         }
         workload.restart(&step.transactional_id);
     }

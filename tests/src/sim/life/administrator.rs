@@ -88,9 +88,9 @@ impl Topic {
                 self.configure("cleanup.policy", &["delete", "compact", "compact,delete"]).await
             }
             Operation::DeleteRecords => self.delete_records(index).await,
-            Operation::Move => self.reassign(index, self.client.some_replicas()).await,
+            Operation::Move => self.reassign(index, self.some_replicas()).await,
             Operation::CancelMove => {
-                self.reassign(index, self.client.some_replicas()).await?;
+                self.reassign(index, self.some_replicas()).await?;
                 self.client.pause_up_to(1 << self.client.below(10)).await;
                 self.reassign(index, Vec::new()).await
             }
@@ -130,7 +130,7 @@ impl Topic {
     }
 
     /// Retries until the topic is gone. It names the id, so that a delayed request cannot delete the next topic.
-    pub(crate) async fn delete(&self) -> Option<Uuid> {
+    pub async fn delete(&self) -> Option<Uuid> {
         let topic_id = self.model.lock().id.take()?;
         let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
         let request = DeleteTopicsRequest { topics, timeout_ms: 1500, ..Default::default() };
@@ -144,15 +144,12 @@ impl Topic {
     }
 
     async fn add_partition(&self) -> Result<(), ErrorCode> {
-        let topic = CreatePartitionsTopic {
-            name: self.name.into(),
-            count: PARTITIONS_MAX,
-            assignments: None,
-            ..Default::default()
-        };
+        let count = PARTITIONS_MAX.min(self.model.lock().partition_count + 1);
+        let topic =
+            CreatePartitionsTopic { name: self.name.into(), count, assignments: None, ..Default::default() };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1500, ..Default::default() };
         checked(call(&self.client.any(), &request).await?.results[0].error_code)?;
-        self.model.lock().partition_count = PARTITIONS_MAX;
+        self.model.lock().partition_count = count;
         Ok(())
     }
 

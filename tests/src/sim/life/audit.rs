@@ -16,7 +16,7 @@ const FETCHES_MAX: usize = 400;
 
 impl Topic {
     /// Returns the first broken promise. The writers must have ended.
-    pub(crate) async fn audit(self) -> Result<(), String> {
+    pub async fn audit(self) -> Result<(), String> {
         for _ in 1..ATTEMPTS {
             if self.audit_once().await.is_ok() {
                 return Ok(());

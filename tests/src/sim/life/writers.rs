@@ -11,9 +11,10 @@ use crate::sim::client::{produce_request, produced};
 use crate::sim::transactions::producer::{Library, Producer};
 
 const WRITTEN: &str = "a batch with repeated keys was acknowledged";
+const LATE: &str = "a late batch was acknowledged";
 const COMMITTED: &str = "a transaction was committed";
 const ABORTED: &str = "a transaction was aborted";
-pub(super) const EVENTS: [&str; 3] = [WRITTEN, COMMITTED, ABORTED];
+pub(super) const EVENTS: [&str; 4] = [WRITTEN, LATE, COMMITTED, ABORTED];
 
 /// More than any retention and any jump of a clock.
 const LATENESS_MS: i64 = 365 * 86_400_000;
@@ -41,7 +42,7 @@ impl Topic {
                 Some((ErrorCode::None, first)) => {
                     partition.late.extend((first..).take(records.len()).filter(|_| is_late));
                     partition.acknowledged.extend((first..).zip(records));
-                    self.count(WRITTEN);
+                    self.count(if is_late { LATE } else { WRITTEN });
                 }
                 Some((ErrorCode::NotEnoughReplicas | ErrorCode::InvalidTimestamp, _)) => {}
                 _ => partition.doubtful.extend(records),

@@ -185,7 +185,12 @@ impl Sites {
             self.compare();
         }
         let findings = std::mem::take(&mut self.workload.ledger().findings);
-        Outcome { trace: self.world().trace_hash(), broken: findings.broken, happened: findings.happened }
+        Outcome {
+            trace: self.world().trace_hash(),
+            broken: findings.broken,
+            happened: findings.happened,
+            ..Outcome::default()
+        }
     }
 
     /// Checks that the consumers read all records that the primary has now.

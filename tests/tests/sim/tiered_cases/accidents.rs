@@ -95,7 +95,7 @@ fn run(seed: u64, broken: Broken) -> Outcome {
         }
         run.findings
     });
-    Outcome { trace: 0, broken, happened }
+    Outcome { broken, happened, ..Outcome::default() }
 }
 
 fn read_files(fs: &Fs, dir: &Path, files: &mut Files) {
