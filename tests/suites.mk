@@ -9,11 +9,11 @@ SECONDS_PER_TARGET ?= 60
 FROM ?= a5a8a259
 LONG_TESTS = $(WITH_RELEASE) tests/run.sh --profile long
 SUITES ?= all-processes all-seeds speed-limits rustdoc examples extremes faults balancer steering frameworks deliveries functions aws \
-  console mirror-long standby differential-random upgrade sim properties transaction-search bench scale fuzz k8s images \
+  console mirror-long standby differential-random upgrade life sim properties transaction-search bench scale fuzz k8s images \
   arm64 kernel-tls
 
 ##@ Long suites
-.PHONY: all-processes all-seeds speed-limits rustdoc examples sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
+.PHONY: all-processes all-seeds speed-limits rustdoc examples life sim properties extremes transaction-search fuzz faults balancer steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
 
 all-processes: build test-deps ## run the tests with processes on the optimized binary, also those that `make test` leaves out
 	$(LONG_TESTS) -E 'binary(processes) | binary(measurements) | binary(destinations)'
@@ -31,6 +31,10 @@ rustdoc: deps ## check the links and the syntax of documentation comments
 examples: build ## run and check the examples
 	set -e; for script in examples/*/run.sh; do WEIR="$(RELEASE_BINARY)" $$script; done
 
+life: deps ## simulate 1,000 lives of a cluster from SEED=n on, and list the operations and faults that never overlapped
+	SIM=long WEIR_SIM_SEEDS=1000 WEIR_SIM_FIRST_SEED=$(or $(SEED),$(shell date +%s)) \
+	  cargo test --release --locked -p tests --test sim sim_cluster_keeps_its_promises -- --nocapture
+
 sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
 	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
 
@@ -47,8 +51,8 @@ transaction-search: deps ## search the transaction coordinator exhaustively, wit
 fuzz: ## cargo-fuzz on every decoder, SECONDS_PER_TARGET=60 each (needs a nightly toolchain and cargo-fuzz)
 	cd protocol && for t in $$(cargo +nightly fuzz list); do cargo +nightly fuzz run $$t -- -max_total_time=$(SECONDS_PER_TARGET) || exit 1; done
 
-faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, with SEED=n (needs root)
-	FAULTS=$(or $(FAULTS),60) FAULTS_SEED=$(or $(SEED),$(shell date +%s)) $(LONG_TESTS) -E 'test(/^faults::/)' --no-capture
+faults: build test-deps ## run operations and faults on real nodes under load, for MINUTES=30 or FAULTS=n, with SEED=n (needs root)
+	FAULTS=$(FAULTS) FAULTS_MINUTES=$(or $(MINUTES),30) FAULTS_SEED=$(or $(SEED),$(shell date +%s)) $(LONG_TESTS) -E 'test(/^faults::/)' --no-capture
 
 balancer: build ## run the long tests of healing, balancing and a rolling restart on six nodes
 	BALANCER=long $(LONG_TESTS) -E 'test(/^cluster::balancer::/)' --no-capture

@@ -1,12 +1,13 @@
-//! Three controller and three broker processes. Each has its own disk and network if the machine supports that.
+//! The processes of three controllers and three brokers. Each has its own disk and network if the machine supports that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value as Json;
 use tests::process::{CLUSTER_ID, free_port, weir_binary};
+use tests::sim::connections::Endpoints;
 use tests::wait::Wait;
 
 use super::disk::{self, Disk};
@@ -14,18 +15,43 @@ use super::network::{Network, address};
 use super::server::{Role, Server, no_wrong_clocks};
 use super::syncs;
 
-const CONTROLLERS: [i32; 3] = [1, 2, 3];
 pub(crate) const BROKERS: [i32; 3] = [11, 12, 13];
 pub(crate) const TOPIC: &str = "faults";
 pub(crate) const PARTITIONS: i32 = 4;
 /// The time-out of one command in seconds. The node that it contacts may be cut off.
 const COMMAND_S: &str = "15";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    Combined,
+    Separate,
+    /// Like `Separate`. Each broker has two log dirs on their own disks, if the machine can create disks.
+    TwoLogDirs,
+}
+
+/// The address of each listener.
+type Addresses = BTreeMap<(i32, Role), String>;
+
+impl Layout {
+    fn listeners(self) -> impl Iterator<Item = (i32, Role)> {
+        let controllers = if self == Layout::Combined { BROKERS } else { [1, 2, 3] };
+        controllers.map(|id| (id, Role::Controller)).into_iter().chain(BROKERS.map(|id| (id, Role::Broker)))
+    }
+
+    fn addresses(self, has_own_network: bool) -> Addresses {
+        let of = |(id, role)| match has_own_network {
+            true => format!("{}:{}", address(id), if role == Role::Broker { 9092 } else { 9093 }),
+            false => format!("127.0.0.1:{}", free_port()),
+        };
+        self.listeners().map(|listener| (listener, of(listener))).collect()
+    }
+}
+
 pub(crate) struct Cluster {
     // In the order in which they go: processes, then what they stand on.
     pub(crate) servers: BTreeMap<i32, Server>,
     pub(crate) network: Option<Network>,
-    addresses: BTreeMap<i32, String>,
+    addresses: Addresses,
     /// What the machine lacks, and why; by what cannot be tested for it.
     pub(crate) lacks: BTreeMap<&'static str, String>,
     pub(crate) dir: tempfile::TempDir,
@@ -41,12 +67,11 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts the cluster; this thread lives in its network from now on. With `has_two_dirs` brokers have two log dirs, each on a
-    /// disk of its own, where there are disks.
-    pub(crate) fn start(further: &[&str], has_two_dirs: bool) -> Cluster {
+    /// Starts the cluster; this thread lives in its network from now on.
+    pub(crate) fn start(further: &[&str], layout: Layout) -> Cluster {
         disk::sweep();
         let dir = disk::directory();
-        let ids: Vec<i32> = CONTROLLERS.into_iter().chain(BROKERS).collect();
+        let ids = Vec::from_iter(layout.listeners().map(|(id, _)| id).collect::<BTreeSet<_>>());
         let mut lacks = BTreeMap::new();
         let network = match Network::new(&ids) {
             Ok(network) => {
@@ -71,19 +96,13 @@ impl Cluster {
         .into_iter();
         no_wrong_clocks().into_iter().for_each(|why| drop(lacks.insert("wrong clocks", why)));
         let syncs = syncs::library(dir.path()).map_err(|why| lacks.insert("failing syncs", why)).ok();
-        let addresses: BTreeMap<i32, String> = ids
-            .iter()
-            .map(|id| match network {
-                Some(_) => (*id, format!("{}:9092", address(*id))),
-                None => (*id, format!("127.0.0.1:{}", free_port())),
-            })
-            .collect();
+        let addresses = layout.addresses(network.is_some());
         let servers = ids.iter().map(|id| {
             let disk = disks.next().flatten();
             let data =
                 disk.as_ref().map_or_else(|| dir.path().join(id.to_string()), |d| d.path().to_path_buf());
             let mut settings = settings(*id, &addresses, &data.join("data"), network.is_some(), further);
-            let may_have_two = has_two_dirs && disk.is_some() && BROKERS.contains(id);
+            let may_have_two = layout == Layout::TwoLogDirs && disk.is_some() && BROKERS.contains(id);
             let second =
                 may_have_two.then(|| Disk::new(dir.path(), &format!("{id}-second")).expect("as the first"));
             if let Some(second) = &second {
@@ -93,7 +112,7 @@ impl Cluster {
             }
             let server = Server {
                 id: *id,
-                role: if BROKERS.contains(id) { Role::Broker } else { Role::Controller },
+                roles: layout.listeners().filter(|(of, _)| of == id).map(|(_, role)| role).collect(),
                 settings,
                 namespace: network.as_ref().map(|network| network.namespace(*id)),
                 disk,
@@ -117,11 +136,16 @@ impl Cluster {
 
     /// The brokers, as clients take them.
     pub(crate) fn bootstrap(&self) -> String {
-        BROKERS.map(|id| self.addresses[&id].as_str()).join(",")
+        BROKERS.map(|id| self.address(id)).join(",")
     }
 
     pub(crate) fn address(&self, id: i32) -> &str {
-        &self.addresses[&id]
+        self.addresses.get(&(id, Role::Broker)).unwrap_or_else(|| &self.addresses[&(id, Role::Controller)])
+    }
+
+    /// Call it inside a runtime.
+    pub(crate) fn endpoints(&self) -> Endpoints {
+        Endpoints::new(host::real::host(), BROKERS.map(|id| (id, self.address(id).to_owned())).into())
     }
 
     /// What `weir ARGS` shows; None if it could not.
@@ -156,7 +180,7 @@ impl Cluster {
     /// Who leads the quorum, as the brokers know it.
     pub(crate) fn active_controller(&self) -> Option<i32> {
         let quorum = self.weir(&["cluster", "quorum"])?;
-        i32::try_from(quorum["leader"].as_i64()?).ok().filter(|id| CONTROLLERS.contains(id))
+        i32::try_from(quorum["leader"].as_i64()?).ok().filter(|id| self.servers.contains_key(id))
     }
 
     /// Who leads a partition, as the brokers know it.
@@ -179,7 +203,7 @@ impl Cluster {
     /// The replicas that are out of sync. It queries every broker, because one that was cut off may have stale metadata.
     pub(crate) fn lacking(&self) -> Vec<String> {
         let mut lacking = Vec::new();
-        for (broker, bootstrap) in BROKERS.map(|id| (id, &self.addresses[&id])) {
+        for (broker, bootstrap) in BROKERS.map(|id| (id, self.address(id))) {
             let Some(Json::Array(rows)) = self.weir_at(bootstrap, &["topic", "describe"]) else {
                 lacking.push(format!("broker {broker} describes nothing"));
                 continue;
@@ -257,20 +281,24 @@ impl Cluster {
 
 fn settings(
     id: i32,
-    addresses: &BTreeMap<i32, String>,
+    addresses: &Addresses,
     data: &Path,
     has_own_network: bool,
     further: &[&str],
 ) -> Vec<String> {
-    let is_broker = BROKERS.contains(&id);
-    let voters = CONTROLLERS.map(|id| format!("{id}@{}", addresses[&id])).join(",");
-    let (role, listener) = if is_broker { ("broker", "PLAINTEXT") } else { ("controller", "CONTROLLER") };
+    let controllers = addresses.iter().filter(|((_, role), _)| *role == Role::Controller);
+    let voters = Vec::from_iter(controllers.map(|((id, _), address)| format!("{id}@{address}"))).join(",");
+    let own = addresses.iter().filter(|((of, _), _)| *of == id).map(|((_, role), address)| match role {
+        Role::Broker => ("broker", format!("PLAINTEXT://{address}")),
+        Role::Controller => ("controller", format!("CONTROLLER://{address}")),
+    });
+    let (roles, listeners): (Vec<_>, Vec<_>) = own.unzip();
     let http_port = if has_own_network { 9644 } else { free_port() };
     let mut settings = vec![
         CLUSTER_ID.to_owned(),
         format!("node.id={id}"),
-        format!("process.roles={role}"),
-        format!("listeners={listener}://{}", addresses[&id]),
+        format!("process.roles={}", roles.join(",")),
+        format!("listeners={}", listeners.join(",")),
         "controller.listener.names=CONTROLLER".to_owned(),
         format!("controller.quorum.voters={voters}"),
         format!("log.dirs={}", data.display()),

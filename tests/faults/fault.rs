@@ -35,9 +35,12 @@ pub(crate) enum Kind {
     Loss,
     /// A node comes back after kill -9 with a clock that is ten minutes off.
     WrongClock,
+    /// A clean shutdown, as in a rolling restart.
+    Restart,
 }
 
-const ALL: [Kind; 17] = [
+const ALL: [Kind; 18] = [
+    Kind::Restart,
     Kind::KillLeader,
     Kind::KillController,
     Kind::KillActiveController,
@@ -73,7 +76,11 @@ impl Kind {
     /// What of the machine it needs, as `Cluster::lacks` names it.
     fn needs(self) -> Option<&'static str> {
         match self {
-            Kind::KillLeader | Kind::KillController | Kind::KillActiveController | Kind::Pause => None,
+            Kind::KillLeader
+            | Kind::KillController
+            | Kind::KillActiveController
+            | Kind::Pause
+            | Kind::Restart => None,
             Kind::PowerCut | Kind::PowerCutOfTwo => Some("disks"),
             Kind::FailingDisk | Kind::FailingDiskOfController => Some("disks"),
             Kind::FullDisk | Kind::ShortDisk => Some("disks"),
@@ -132,7 +139,7 @@ const SHORT_BYTES: i64 = 12 << 20;
 /// Does it, and says what was done to whom.
 pub(crate) fn inject(kind: Kind, cluster: &mut Cluster, random: &mut Random) -> String {
     // Skip nodes that are already down or paused.
-    let is_met = |s: &mut Server| kind.role().is_none_or(|role| s.role == role) && s.is_free();
+    let is_met = |s: &mut Server| kind.role().is_none_or(|role| s.roles.contains(&role)) && s.is_free();
     let mut whom: Vec<i32> =
         cluster.servers.values_mut().filter_map(|server| is_met(server).then_some(server.id)).collect();
     random.shuffle(&mut whom);
@@ -144,6 +151,10 @@ pub(crate) fn inject(kind: Kind, cluster: &mut Cluster, random: &mut Random) -> 
             format!("kill -9 of {name}")
         }
         Kind::KillLeader | Kind::KillActiveController => kill_who_leads(kind, cluster, &whom, random),
+        Kind::Restart => {
+            server(cluster, id).terminate();
+            format!("SIGTERM of {name}")
+        }
         Kind::Pause => {
             server(cluster, id).pause();
             format!("SIGSTOP of {name}")

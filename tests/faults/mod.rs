@@ -1,10 +1,11 @@
-//! Fault injection on real processes. Three controllers and three brokers under load are killed, paused and
+//! Fault injection on real processes. Combined or separate nodes under load are killed, paused and
 //! partitioned, and lose power and disks. The clients' results are then checked against the log. See `README.md`.
 
 mod cluster;
 mod disk;
 mod fault;
 mod full_disk;
+mod life;
 mod network;
 mod run;
 mod server;
@@ -15,6 +16,7 @@ mod twice;
 use std::io::Write as _;
 use std::time::Duration;
 
+use cluster::Layout;
 use run::{Form, Outcome, run};
 use tests::history::Anomaly;
 use tests::process::runtimes;
@@ -41,23 +43,29 @@ fn number(name: &str) -> Option<u64> {
 /// Of the bounded form, unless one is chosen: a change that has nothing to do with faults must not meet a new one.
 const BOUNDED_SEED: u64 = 2;
 
-/// `make faults` says how many faults; without it, the bounded form.
+/// `make faults` sets the length; without it, the bounded form.
 #[test]
 fn faults_violate_no_guarantee() {
     if !have_clients() {
         return;
     }
-    let (faults, seed) = (number("FAULTS"), number("FAULTS_SEED").unwrap_or(BOUNDED_SEED));
-    let form = match faults {
-        Some(faults) => Form { faults, hold_max: Duration::from_secs(12), is_bounded: false },
-        None => Form { faults: 8, hold_max: Duration::from_secs(3), is_bounded: true },
+    let seed = number("FAULTS_SEED").unwrap_or(BOUNDED_SEED);
+    let (faults, minutes) = (number("FAULTS"), number("FAULTS_MINUTES"));
+    let is_bounded = faults.or(minutes).is_none();
+    let layouts = if is_bounded { &[Layout::Combined][..] } else { &[Layout::Combined, Layout::Separate] };
+    let form = Form {
+        faults: if is_bounded { 8 } else { faults.unwrap_or(u64::MAX) },
+        duration_max: minutes
+            .map_or(Duration::MAX, |minutes| Duration::from_mins(minutes) / layouts.len() as u32),
+        hold_max: Duration::from_secs(if is_bounded { 3 } else { 12 }),
+        is_bounded,
     };
-    let again = faults.map_or_else(String::new, |faults| format!("FAULTS={faults} "));
-    let again = format!("{again}FAULTS_SEED={seed}");
-    say(&again);
-    let Outcome { report, broken, logs, .. } = run(seed, &form);
-    say(&report);
-    assert!(broken.is_empty(), "{again}:\n{}\n{logs}", broken.join("\n"));
+    for layout in layouts {
+        say(&format!("FAULTS_SEED={seed}, {layout:?} nodes"));
+        let Outcome { report, broken, logs, .. } = run(seed, *layout, &form);
+        say(&report);
+        assert!(broken.is_empty(), "FAULTS_SEED={seed}:\n{}\n{logs}", broken.join("\n"));
+    }
 }
 
 /// The same machinery finds what is lost where nothing is flushed: this is what the other runs would look like if Weir

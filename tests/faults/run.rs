@@ -16,9 +16,10 @@ use tests::process::{root, runtimes};
 use tests::random::Random;
 use tests::wait::{Wait, ensure};
 
-use super::cluster::{BROKERS, Cluster, PARTITIONS, TOPIC};
+use super::cluster::{BROKERS, Cluster, Layout, PARTITIONS, TOPIC};
 use super::disk::Disk;
 use super::fault::{Deck, inject, power_cut};
+use super::life::{self, Life};
 use super::server::{Role, Server};
 use super::transactions::Transactions;
 use super::{say, skipped, twice};
@@ -35,6 +36,8 @@ const IN_SYNC_WITHIN: Duration = Duration::from_secs(60);
 const READ_WITHIN: Duration = Duration::from_secs(60);
 /// Producers give up a record after a minute.
 const STOPPED_WITHIN: Duration = Duration::from_secs(80);
+/// After so many faults, the changing topics are checked, and begin again with other operations.
+const FAULTS_OF_A_LIFE: usize = 8;
 /// Of each kind of line that explains a failure.
 const SHOWN: usize = 25;
 const LOG_LINES: usize = 12;
@@ -42,6 +45,7 @@ const LOG_LINES: usize = 12;
 /// How long and how hard a run is.
 pub(crate) struct Form {
     pub(crate) faults: u64,
+    pub(crate) duration_max: Duration,
     pub(crate) hold_max: Duration,
     /// The kinds of faults that differ most, once each. Otherwise all kinds, and sometimes a second fault comes while the first
     /// one lasts.
@@ -71,12 +75,12 @@ struct Past {
 }
 
 /// Runs a seed in a thread of its own, which leaves the machine's network.
-pub(crate) fn run(seed: u64, form: &Form) -> Outcome {
+pub(crate) fn run(seed: u64, layout: Layout, form: &Form) -> Outcome {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     std::thread::scope(|scope| {
         let protocol = if seed.is_multiple_of(2) { "consumer" } else { "classic" };
         let run = scope.spawn(|| {
-            let mut run = Run::start(seed, protocol, Cluster::start(&[], false));
+            let mut run = Run::start(seed, protocol, Cluster::start(life::SETTINGS, layout));
             run.start_transactions(protocol);
             run.go(seed, form)
         });
@@ -88,7 +92,8 @@ pub(crate) fn run(seed: u64, form: &Form) -> Outcome {
 pub(crate) fn all_power_lost(are_flushed: bool) -> Option<Outcome> {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let run = std::thread::spawn(move || {
-        let cluster = Cluster::start(&[&format!("weir.flush.on.acknowledge={are_flushed}")], false);
+        let cluster =
+            Cluster::start(&[&format!("weir.flush.on.acknowledge={are_flushed}")], Layout::Separate);
         let mut run = Run::start(0, "consumer", cluster);
         if let Some(why) = run.cluster.lacks.get("disks") {
             skipped("power cuts", why);
@@ -110,7 +115,7 @@ pub(crate) fn all_power_lost(are_flushed: bool) -> Option<Outcome> {
 pub(crate) fn one_log_dir_lost() -> Option<Outcome> {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let run = std::thread::spawn(|| {
-        let mut run = Run::start(0, "consumer", Cluster::start(&[], true));
+        let mut run = Run::start(0, "consumer", Cluster::start(&[], Layout::TwoLogDirs));
         if let Some(why) = run.cluster.lacks.get("disks") {
             skipped("a failing log dir", why);
             return None;
@@ -167,11 +172,20 @@ impl Run {
         let mut random = Random::new(seed);
         let mut deck = Deck::new(&self.cluster, form.is_bounded, &mut random);
         let mut past = Vec::new();
-        while (past.len() as u64) < form.faults && self.broken.is_empty() {
-            let fault = self.fault(&mut random, &mut deck, form);
-            say(&format!("{:3}. {}", past.len() + 1, fault.what));
-            past.push(fault);
+        let began = Instant::now();
+        let is_over = |count: usize| count as u64 >= form.faults || began.elapsed() > form.duration_max;
+        while !is_over(past.len()) && self.broken.is_empty() {
+            let life = Life::start(&self.cluster, &mut random);
+            let end = past.len() + FAULTS_OF_A_LIFE;
+            while past.len() < end && !is_over(past.len()) && self.broken.is_empty() {
+                let fault = self.fault(&mut random, &mut deck, form);
+                say(&format!("{:3}. {}", past.len() + 1, fault.what));
+                past.push(fault);
+            }
+            self.await_in_sync("the operations");
+            self.broken.extend(life.end().err());
         }
+        self.broken.extend(self.cluster.servers.values().flat_map(Server::false_alarms).take(SHOWN));
         self.end(seed, &past)
     }
 
@@ -243,7 +257,7 @@ impl Run {
     /// Whose syncs fail must not go on as if nothing were: a broker soon syncs under load, a controller when metadata changes.
     fn await_given_up(&mut self, what: &str, random: &mut Random) {
         for id in self.cluster.with_failing_syncs() {
-            if self.cluster.servers[&id].role == Role::Controller {
+            if self.cluster.servers[&id].roles == [Role::Controller] {
                 self.cluster.create(&format!("metadata-{}", random.below(1 << 32)));
             }
             let server = self.cluster.servers.get_mut(&id).expect("it is one of ours");

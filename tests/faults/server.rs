@@ -1,7 +1,7 @@
-//! Controls one `weir server` process with a single role.
+//! Controls one `weir server` process.
 
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use tests::process::{signal, wait_or_kill, weir_binary};
@@ -22,7 +22,7 @@ const LIBFAKETIME: [&str; 2] = [
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     Controller,
     Broker,
@@ -30,7 +30,7 @@ pub(crate) enum Role {
 
 pub(crate) struct Server {
     pub(crate) id: i32,
-    pub(crate) role: Role,
+    pub(crate) roles: Vec<Role>,
     /// `name=value`
     pub(crate) settings: Vec<String>,
     pub(crate) namespace: Option<PathBuf>,
@@ -109,7 +109,7 @@ impl Server {
     }
 
     pub(crate) fn name(&self) -> String {
-        format!("{} {}", if self.role == Role::Broker { "broker" } else { "controller" }, self.id)
+        format!("{} {}", if self.roles.contains(&Role::Broker) { "broker" } else { "controller" }, self.id)
     }
 
     fn pid(&self) -> u32 {
@@ -206,11 +206,15 @@ impl Server {
         }
     }
 
-    /// SIGTERM, and waits until it has ended in order.
-    pub(crate) fn stop(&mut self) {
+    /// SIGTERM, and waits until it has ended.
+    pub(crate) fn terminate(&mut self) -> ExitStatus {
         signal(self.pid(), "-TERM");
-        let mut child = self.child.take().expect("it runs");
-        let status = wait_or_kill(&mut child, STOPPED_WITHIN);
+        wait_or_kill(&mut self.child.take().expect("it runs"), STOPPED_WITHIN)
+    }
+
+    /// Like `terminate`, for a node without a fault.
+    pub(crate) fn stop(&mut self) {
+        let status = self.terminate();
         assert!(status.success(), "{} did not stop in order: {status}", self.name());
     }
 
@@ -222,6 +226,13 @@ impl Server {
     /// Panics in any of its lives: the process outlives that of a task.
     pub(crate) fn panics(&self) -> Vec<String> {
         panics(&self.said()).iter().map(|panic| format!("{}: {panic}", self.name())).collect()
+    }
+
+    /// Its reports of damage. No fault here damages a record.
+    pub(crate) fn false_alarms(&self) -> Vec<String> {
+        let alarms = ["found damaged records", "a log with records is gone", "a segment was removed"];
+        let is_alarm = |line: &&str| alarms.iter().any(|alarm| line.contains(alarm));
+        self.said().lines().filter(is_alarm).map(|line| format!("{}: {line}", self.name())).collect()
     }
 
     /// The last lines that it wrote.

@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use tests::history::transactions::{Event, FinalState, Kind, check, summary};
 use tests::process::runtimes;
-use tests::sim::connections::Endpoints;
 use tests::sim::transactions::consumer::final_state;
 use tests::wait::Wait;
 
-use super::cluster::{BROKERS, Cluster, PARTITIONS};
+use super::cluster::{Cluster, PARTITIONS};
 use super::say;
 
 const TOPIC: &str = "transactions";
@@ -122,9 +121,6 @@ impl Drop for Transactions {
 }
 
 fn read(cluster: &Cluster) -> Result<FinalState, String> {
-    let brokers = BROKERS.map(|id| (id, cluster.address(id).to_owned())).into();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        final_state(Endpoints::new(host::real::host(), brokers), TOPIC, PARTITIONS, &[GROUP]).await
-    })
+    runtime.block_on(async { final_state(cluster.endpoints(), TOPIC, PARTITIONS, &[GROUP]).await })
 }
