@@ -415,6 +415,8 @@ impl Log {
     /// When writing fails, or the log is already offline.
     pub fn close(&mut self, fs: &Fs) -> io::Result<()> {
         self.guarded(|log| {
+            // The next start trusts the list of the files that exist now.
+            log.replace_removed_segments(fs)?;
             log.append_times.write(fs, &log.dir);
             log.active().finish_time_index(fs)?;
             log.write_snapshot(fs, true)?;
@@ -519,6 +521,12 @@ impl Log {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
         }
         repair::remove_saved_below(fs, &self.dir, &names, base_offset)?;
+        self.landmarks.make_if_missing(
+            fs,
+            &self.dir,
+            (landmark, base_offset),
+            &self.segments[0].time_index.path(),
+        );
         let removed = self.segments.drain(..keep_from).collect();
         self.deleted.extend(segments::mark_deleted(fs, &self.dir, removed, authority)?);
         self.store_txn_index_count(fs);

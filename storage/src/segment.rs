@@ -167,15 +167,6 @@ impl Segment {
         Ok(self.log.as_ref().expect("just opened"))
     }
 
-    /// Gives the segment an empty file if another program has removed its own. Its batches then count as damaged.
-    pub(crate) fn replace_if_removed(&self, fs: &Fs) -> io::Result<()> {
-        if self.log.is_none() && !fs.exists(&self.path()) {
-            fs.open(&self.path(), OpenMode::Create)?;
-            tracing::error!(file = %self.path().display(), "a segment was removed while its log was open");
-        }
-        Ok(())
-    }
-
     /// `preallocate`: extends the file to the segment size. As in Kafka, the file is sparse; otherwise empty segments
     /// would fill a small disk. If extending fails, the file grows with each write.
     pub(crate) fn preallocate(&mut self, fs: &Fs, bytes: u64) -> io::Result<()> {

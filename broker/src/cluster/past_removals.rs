@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 
 use metadata::{Image, Record};
 use protocol::Uuid;
+use protocol::ids::PartitionId;
 use storage::LogSummary;
 
-/// By topic name and partition, the last leader epoch in which this broker had the replica of each topic id.
+/// By topic name and partition, the last leader epoch in which this broker had the replica of each topic id. A
+/// replica that returns is listed until it is in sync.
 #[derive(Debug, Default)]
 pub struct PastRemovals(BTreeMap<(String, i32), BTreeMap<Uuid, i32>>);
 
@@ -23,12 +25,12 @@ impl PastRemovals {
                 }
             }
             Record::PartitionChange(change) => {
-                let Some(replicas) = &change.replicas else { return };
                 let Some(topic) = before.topics.by_id(change.topic_id) else { return };
                 let Some(partition) = topic.partition(change.partition_id) else { return };
-                if replicas.contains(&node_id) {
+                let has_node = |ids: &Option<Vec<i32>>| ids.as_ref().map(|ids| ids.contains(&node_id));
+                if has_node(&change.isr) == Some(true) {
                     self.epochs_of(&topic.name, change.partition_id).remove(&topic.id);
-                } else if partition.replicas.contains(&node_id) {
+                } else if has_node(&change.replicas) == Some(false) && partition.replicas.contains(&node_id) {
                     self.epochs_of(&topic.name, change.partition_id).insert(topic.id, partition.leader_epoch);
                 }
             }
@@ -42,6 +44,10 @@ impl PastRemovals {
 
     pub(crate) fn has_name(&self, name: &(String, i32)) -> bool {
         self.0.get(name).is_some_and(|epochs| !epochs.is_empty())
+    }
+
+    pub(crate) fn has_replica(&self, topic: &str, id: PartitionId) -> bool {
+        self.0.get(&(topic.to_owned(), id.partition)).is_some_and(|epochs| epochs.contains_key(&id.topic_id))
     }
 
     /// Whether a log belongs to a removed replica. A later epoch shows that it has returned in metadata that was lost.
@@ -60,7 +66,7 @@ mod tests {
     /// Whether broker 1, which had a replica of topic 7 until leader epoch 5, may delete a log after these records.
     fn may_delete(records: &[Record], id_of_log: u128, last_epoch: i32) -> bool {
         let image = Image::default().with(&[
-            TopicRecord { name: "t".into(), topic_id: Uuid(7) }.into(),
+            TopicRecord { name: "t".into(), topic_id: Uuid(7), ..Default::default() }.into(),
             PartitionRecord {
                 topic_id: Uuid(7),
                 partition_id: 0,
@@ -86,10 +92,11 @@ mod tests {
                 topic_id: Uuid(7),
                 partition_id: 0,
                 replicas: Some(vec![id]),
+                isr: Some(vec![id]),
                 ..Default::default()
             })
         };
-        let deletion = [Record::from(RemoveTopicRecord { topic_id: Uuid(7) })];
+        let deletion = [Record::from(RemoveTopicRecord { topic_id: Uuid(7), ..Default::default() })];
         assert!(may_delete(&deletion, 7, 5) && may_delete(&[move_to(2)], 7, 5));
         assert!(!may_delete(&[], 7, 5));
         assert!(!may_delete(&deletion, 8, 5), "it belongs to another topic of that name");

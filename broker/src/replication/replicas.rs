@@ -31,6 +31,7 @@ pub use self::adoption::Adoption;
 use self::adoption::Adoptions;
 use self::removal::Removal;
 use crate::cluster::directory_assignments::DirectoryAssignments;
+use crate::cluster::past_removals::PastRemovals;
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::metrics::Metrics;
 use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Registration};
@@ -152,16 +153,18 @@ impl Replicas {
         all
     }
 
-    /// Applies the changes between two images. Calls must not overlap.
-    pub async fn apply(self: &Arc<Self>, before: &Image, image: &Image, changes: &Changes) {
-        // A new leader must know that a shard is closed before it accepts a batch.
-        self.follow_configs(image, changes, ResourceType::STREAM);
-        self.follow_configs(image, changes, ResourceType::TOPIC);
-        self.follow_pair(before, image);
-        if before.end_offset == 0 || !Arc::ptr_eq(&before.configs, &image.configs) {
-            // Apply cordons before new replicas are placed.
-            self.log_dirs.cordon(&cordoned_dirs::entries(image, &self.server, self.node_id));
+    /// Applies the changes between two images. Calls must not overlap. Only the first has `removals`.
+    pub async fn apply(
+        self: &Arc<Self>,
+        before: &Image,
+        image: &Image,
+        changes: &Changes,
+        removals: Option<&PastRemovals>,
+    ) {
+        if let Some(removals) = removals {
+            self.delete_removed_logs(image, removals).await;
         }
+        self.follow_settings(before, image, changes);
         let count = self.count();
         for id in &changes.removed_topics {
             if let Some(topic) = before.topics.by_id(*id) {
@@ -214,14 +217,25 @@ impl Replicas {
             let openings = full_disks::logs_that_fit(&self.postponed, &dir, openings, name_of).await;
             self.open(dir, openings, &mut following).await;
         }
-        if before.end_offset == 0 {
-            self.report_lost_logs();
+        if let Some(removals) = removals {
+            self.report_lost_logs(removals);
             // After a crash, a renamed log would count as lost if the checkpoints still named it.
             self.correct_checkpoints().await;
             self.log_dirs.set_strays_aside(&self.host).await;
         }
         self.fetchers.follow(image, following);
         self.follow_brokers(image, changes).await;
+    }
+
+    fn follow_settings(&self, before: &Image, image: &Image, changes: &Changes) {
+        // A new leader must know that a shard is closed before it accepts a batch.
+        self.follow_configs(image, changes, ResourceType::STREAM);
+        self.follow_configs(image, changes, ResourceType::TOPIC);
+        self.follow_pair(before, image);
+        if before.end_offset == 0 || !Arc::ptr_eq(&before.configs, &image.configs) {
+            // Apply cordons before new replicas are placed.
+            self.log_dirs.cordon(&cordoned_dirs::entries(image, &self.server, self.node_id));
+        }
     }
 
     /// Reports a replica's directory to the controller if it differs from the metadata.
@@ -442,14 +456,15 @@ impl Replicas {
         }
     }
 
-    fn report_lost_logs(&self) {
+    fn report_lost_logs(&self, removals: &PastRemovals) {
         for partition in
             self.all().into_iter().filter(|partition| partition.offsets().log_end == Offset::ZERO)
         {
             let has_lost = |dir: &Arc<Dir>| {
                 dir.files.has_lost(&partition.topic, partition.id.partition, partition.id.topic_id)
             };
-            if self.log_dirs.all().any(has_lost) {
+            // After a full or failed disk, the checkpoints may still describe a replica that has left and now returns.
+            if !removals.has_replica(&partition.topic, partition.id) && self.log_dirs.all().any(has_lost) {
                 partition.note_lost_log();
             }
         }

@@ -164,7 +164,7 @@ impl Log {
         check_offsets(&header)?;
         let mut is_written = false;
         let rolled = self.guarded(|log| {
-            log.active().replace_if_removed(fs)?;
+            log.active().prepare_append(fs)?;
             let rolled = log.roll_is_due(fs, &header, 0, size, now_ms, config)?;
             if rolled {
                 log.roll_at_end(fs)?;
@@ -274,7 +274,7 @@ impl Log {
         // The batches may contain markers.
         self.verifications.clear();
         let rolled = self.guarded(|log| {
-            log.active().replace_if_removed(fs)?;
+            log.active().prepare_append(fs)?;
             log.rebase_empty(fs, &first.header)?;
             log.note_gaps(fs, &given)?;
             log.begin_segment(fs, now_ms, config)?;

@@ -96,6 +96,19 @@ impl Landmarks {
         Ok(())
     }
 
+    /// Turns a `spare` file into a landmark that `set` has left out. That needs no space.
+    pub(super) fn make_if_missing(
+        &mut self,
+        fs: &Fs,
+        dir: &Path,
+        (landmark, offset): (Landmark, i64),
+        spare: &Path,
+    ) {
+        if self.get(landmark) < offset && fs.rename(spare, &path(dir, landmark as usize, offset)).is_ok() {
+            self.0[landmark as usize] = offset;
+        }
+    }
+
     pub(super) fn raise(&mut self, fs: &Fs, dir: &Path, landmark: Landmark, offset: i64) -> io::Result<()> {
         self.set(fs, dir, landmark, offset.max(self.get(landmark)))
     }

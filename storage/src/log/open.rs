@@ -72,7 +72,10 @@ impl LogFiles {
     /// When reading fails.
     pub fn have_lost_topic_id(&self, fs: &Fs) -> io::Result<bool> {
         let may_have = !self.clean && self.recovery_point == 0 && fs.is_dir(&self.dir);
-        if !may_have || partition_metadata::read(fs, &self.dir)?.is_some() {
+        if !may_have
+            || partition_metadata::read(fs, &self.dir)?.is_some()
+            || partition_metadata::read_mark(fs, &self.dir)?.is_some()
+        {
             return Ok(false);
         }
         for name in fs.list(&self.dir)?.iter().filter(|name| name.ends_with(".log")) {

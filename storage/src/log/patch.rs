@@ -97,6 +97,18 @@ impl Patch {
             && self.size_bytes() == self.damage.positions.end - self.damage.positions.start
     }
 
+    /// Whether it has a batch for each offset, which either has all its records or results from a discard.
+    pub fn is_whole_or_discarded(&self) -> bool {
+        let is_plain = |header: &BatchHeader| {
+            header.record_count > header.last_offset_delta
+                || header.record_count == 0 && !header.has_producer_id()
+        };
+        let offsets_of =
+            |header: BatchHeader| header.next_offset().0 - header.base_offset.0.max(self.first_offset);
+        self.headers().filter(is_plain).map(offsets_of).sum::<i64>()
+            == self.damage.offsets.end - self.first_offset
+    }
+
     fn size_bytes(&self) -> u64 {
         self.headers().map(|header| header.size_bytes() as u64).sum()
     }
@@ -181,7 +193,8 @@ impl Patch {
                 let own = self.own.as_ref().map(|own| &own.header);
                 let is_valid =
                     header.last_offset_delta >= 0 && self.epochs.accepts(header, range.committed_end, own);
-                let is_wanted = base < end && next <= missing.end && (allows_gaps || header.record_count > 0);
+                let has_all_records = header.record_count > header.last_offset_delta;
+                let is_wanted = base < end && next <= missing.end && (allows_gaps || has_all_records);
                 if !is_next || !is_valid || !is_wanted || batch.check_crc().is_err() {
                     gap_end = if base >= end { end } else { piece.end_offset };
                     break;

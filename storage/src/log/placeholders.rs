@@ -56,8 +56,8 @@ impl Segment {
 }
 
 impl Log {
-    pub(super) fn replace_removed_segments(&self, fs: &Fs) -> io::Result<()> {
-        self.segments.iter().try_for_each(|segment| segment.replace_if_removed(fs))
+    pub(super) fn replace_removed_segments(&mut self, fs: &Fs) -> io::Result<()> {
+        self.segments.iter_mut().try_for_each(|segment| segment.replace_if_removed(fs))
     }
 
     /// Turns the gaps at the ends of closed segments into damage, where they overlap `offsets`. Returns false if there

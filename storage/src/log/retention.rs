@@ -43,7 +43,7 @@ impl Log {
         if self.has_remote_records() {
             return Ok(0);
         }
-        self.replace_removed_segments(fs)?;
+        self.guarded(|log| log.replace_removed_segments(fs))?;
         let mut due =
             self.guarded(|log| Ok(log.too_old(fs, retention, now_ms)?.max(log.too_much(retention))))?;
         if let Some(hold) = hold.filter(|hold| due > 0 && self.end_of_segment(due - 1) > hold.from.0) {

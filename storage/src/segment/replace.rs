@@ -1,12 +1,12 @@
-//! Replaces a damaged range of a segment: in place if the size stays the same, otherwise with a new file.
+//! Replaces the removed file of a segment, or a damaged range: in place if the size stays the same, otherwise with a new file.
 
 use std::io;
 use std::path::Path;
 
-use host::Fs;
+use host::{Fs, OpenMode};
 use protocol::batch::BatchHeader;
 
-use super::{Segment, keep_modified, later};
+use super::{Segment, copy_bytes, keep_modified, later};
 use crate::damage::Damage;
 
 /// What takes the place of a damaged range.
@@ -19,6 +19,31 @@ pub(crate) struct Replacement {
 }
 
 impl Segment {
+    /// Writes the file again if another program has removed it. A file that is still open supplies its batches.
+    /// Otherwise zeros stand for them, which count as damage, also after a restart.
+    pub(crate) fn replace_if_removed(&mut self, fs: &Fs) -> io::Result<()> {
+        let path = self.path();
+        if fs.exists(&path) {
+            return Ok(());
+        }
+        let file = fs.open(&path, OpenMode::CreateNew)?;
+        tracing::error!(file = %path.display(), "a segment was removed while its log was open; free space with `weir topic delete-records` instead");
+        let removed = self.log.take();
+        self.inherited_bytes = self.size_bytes;
+        self.forget_positions();
+        file.set_len(self.size_bytes)?;
+        if let Some(removed) = removed {
+            copy_bytes(&removed, 0..self.size_bytes.min(removed.len()?), &file, 0)?;
+        }
+        file.sync()?;
+        fs.sync_dir(&self.dir)
+    }
+
+    /// Like `replace_if_removed`, without a system call while the file is open.
+    pub(crate) fn prepare_append(&mut self, fs: &Fs) -> io::Result<()> {
+        if self.log.is_some() { Ok(()) } else { self.replace_if_removed(fs) }
+    }
+
     /// Durably overwrites the damaged bytes. A crash leaves them damaged or repaired, and touches no other batch.
     pub(crate) fn overwrite(&mut self, fs: &Fs, damage: &Damage, bytes: &[u8]) -> io::Result<()> {
         let file = self.log_file(fs)?;

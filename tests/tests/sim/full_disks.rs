@@ -160,3 +160,22 @@ fn a_full_leader_gives_way_only_if_enough_others_have_space() {
         assert_eq!(case.client.produce("t", 0, "after").await, Some((ErrorCode::None, 0)));
     });
 }
+
+#[test]
+fn records_that_are_deleted_on_a_full_disk_are_not_lost_records_after_a_crash() {
+    simulate(async |case: Case| {
+        for _ in 0..12 {
+            case.client.produce("t", 0, &"x".repeat(10_000)).await.unwrap();
+        }
+        case.limit(13, 100);
+        // It times out, because the follower cannot store its checkpoint.
+        let _ = requests::delete_records(&case.client.node(11).unwrap(), ("t", 0), 11).await;
+        case.cluster.crash(13, host::sim::CrashKind::Process);
+        case.limit(13, u64::MAX);
+        case.cluster.restart(13);
+        case.client.pause(5 * SECOND).await;
+        for replica in case.cluster.live_brokers()[&13].replicas.all() {
+            assert_eq!(replica.dir_damage().found.load(std::sync::atomic::Ordering::Relaxed), 0);
+        }
+    });
+}

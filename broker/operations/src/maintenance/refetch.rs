@@ -1,7 +1,7 @@
-//! Replaces a whole log whose damage no exact batches can repair, because the replicas are compacted differently.
+//! Replaces a whole log whose damage no exact batches can repair, mostly because the replicas are compacted differently.
 //!
 //! ```text
-//!   verify the leader or its successor --> stop fetching --> leave the ISR and the ELR --> set the log aside --> fetch
+//!   verify an in-sync replica --> stop fetching --> leave the ISR and the ELR --> set the log aside --> fetch
 //! ```
 //! **Invariant:** the log is emptied only in a leader epoch in which it has sent no fetch and is not eligible. So the
 //! cluster does not count on its records.
@@ -19,29 +19,42 @@ use protocol::messages::alter_partition_request::PartitionData;
 /// Shorter than the pause of `Partition::begin_restoring`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The other in-sync replica that leads or would lead next, if it reads all records from the local start on without
-/// finding damage.
+/// The first in-sync replica without damage, in the order of elections.
 pub(super) async fn find_intact_replica(
     logs: &LocalLogs,
     peers: &Peers,
     partition: &Partition,
+    damaged_offset: i64,
 ) -> Result<Option<i32>, CopyError> {
-    let Some(&broker) = logs.other_isr_members(&logs.metadata.current(), partition.id).first() else {
-        return Ok(None);
-    };
-    let mut offset = partition.local_start().max(partition.offsets().log_start).0;
-    let mut committed_end = i64::MAX;
-    while offset < committed_end {
-        let range = peers.copy(broker, partition, offset..i64::MAX).await?;
-        // A copy begins after damage.
-        if !range.offsets.contains(&offset) {
-            return Ok(None);
+    for broker in logs.other_isr_members(&logs.metadata.current(), partition.id) {
+        if is_intact(peers, broker, partition, damaged_offset).await? {
+            return Ok(Some(broker));
         }
-        offset = range.offsets.end;
-        committed_end = committed_end.min(range.committed_end);
-        partition.continue_restoring();
     }
-    Ok(Some(broker))
+    Ok(None)
+}
+
+/// Reads the committed records of another replica. It begins at `damaged_offset`, so that one with the same damage costs
+/// only one request.
+async fn is_intact(
+    peers: &Peers,
+    broker: i32,
+    partition: &Partition,
+    damaged_offset: i64,
+) -> Result<bool, CopyError> {
+    let start = partition.local_start().max(partition.offsets().log_start).0;
+    for mut unread in [damaged_offset.max(start)..i64::MAX, start..damaged_offset] {
+        while !unread.is_empty() {
+            let range = peers.copy(broker, partition, unread.clone()).await?;
+            // A copy begins after damage.
+            if !range.offsets.contains(&unread.start) {
+                return Ok(false);
+            }
+            unread = range.offsets.end..unread.end.min(range.committed_end);
+            partition.continue_restoring();
+        }
+    }
+    Ok(true)
 }
 
 /// Takes a replica out of the ISR and the ELR. Returns the new leader epoch, if `intact` leads in it.

@@ -1,7 +1,8 @@
 //! Replaces damaged batches with intact copies from the other replicas, in any role, or from the bucket.
 //!
-//! Each source supplies the batches that it has intact, so the replicas may all be damaged in different places. Damage
-//! without an intact copy stays, and the repair is tried again until it succeeds or the operator discards the offsets.
+//! Each source supplies the batches that it has intact, so the replicas may all be damaged in different places.
+//! Damage that exact batches cannot repair needs a new log (`refetch`). Damage without an intact copy stays, and the
+//! repair is tried again until it succeeds or the operator discards the offsets.
 
 use std::ops::Range;
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::cluster::controller_link::ControllerLink;
+use broker::disks::free_space::Writer;
 use broker::partition::{Partition, PatchError, Role};
 use broker::replication::local_logs::LocalLogs;
 use broker::replication::peers::{CopyError, Peers};
@@ -58,6 +60,8 @@ pub(crate) enum RepairError {
         "the controller has not taken this replica out of the ISR, which must precede a new copy of its log"
     )]
     StillEligible,
+    #[error("a new copy of the log needs {0} free bytes on its disk")]
+    NoSpace(u64),
     #[error(transparent)]
     Patch(#[from] PatchError),
 }
@@ -72,8 +76,8 @@ enum Source {
 struct Filled {
     /// Why a source could not be reached.
     unasked: Option<String>,
-    /// Nothing proves that this replica had no records where its sources have none.
-    believes_gaps: bool,
+    /// Exact batches do not complete it: the logs are compacted differently, or this log cannot confirm their leader epochs.
+    needs_new_log: bool,
 }
 
 pub(crate) struct Repairer {
@@ -166,8 +170,9 @@ impl Repairer {
         let mut has_reached_all = true;
         partition.replace_lost_files().await.map_err(|error| self.log_failed(partition, error))?;
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
-            let Filled { unasked, believes_gaps } = self.fill(partition, &damage, &mut patch).await;
-            if believes_gaps && discard.is_none() && self.refetch(partition, &damage).await? {
+            let Filled { unasked, needs_new_log } =
+                self.fill(partition, &damage, &mut patch, discard.is_some()).await;
+            if needs_new_log && discard.is_none() && self.refetch(partition, &damage).await? {
                 break;
             }
             has_reached_all &= unasked.is_none();
@@ -208,17 +213,31 @@ impl Repairer {
             partition.end_restoring();
         }
         let Some(failure) = failure else { return Ok(all_discarded) };
+        self.stop_leading(partition).await;
+        Err(failure.into())
+    }
+
+    /// Lets an intact replica lead, if there is one.
+    async fn stop_leading(&self, partition: &Partition) {
         if partition.role() == Role::Leader
-            && let Ok(Some(intact)) = refetch::find_intact_replica(&self.logs, &self.peers, partition).await
+            && let Ok(Some(intact)) =
+                refetch::find_intact_replica(&self.logs, &self.peers, partition, 0).await
         {
             refetch::withdraw(&self.logs, &self.link, partition, intact).await;
         }
-        Err(failure.into())
     }
 
     /// Sets the log aside, so that it is fetched again. Returns false if no intact replica can supply it.
     async fn refetch(&self, partition: &Arc<Partition>, damage: &Damage) -> Result<bool, RepairError> {
-        let Some(intact) = refetch::find_intact_replica(&self.logs, &self.peers, partition).await? else {
+        let size_bytes = partition.measure().log.size_bytes;
+        let dir = self.logs.log_dirs.dir(&partition.place().log_dir);
+        if dir.is_some_and(|dir| dir.room.spare_bytes(Writer::Optional) < size_bytes) {
+            self.stop_leading(partition).await;
+            return Err(RepairError::NoSpace(size_bytes));
+        }
+        let Some(intact) =
+            refetch::find_intact_replica(&self.logs, &self.peers, partition, damage.offsets.start).await?
+        else {
             return Ok(false);
         };
         let epoch = refetch::withdraw(&self.logs, &self.link, partition, intact)
@@ -229,7 +248,8 @@ impl Repairer {
         }
         tracing::warn!(target: LOG_TARGET, topic = %partition.topic, partition = partition.id.partition, leader = intact,
             "fetching a damaged log again; when it is in sync, delete the old one with `weir storage stray discard`");
-        self.report(partition, damage, true, &[]);
+        partition.dir_damage().repaired.fetch_add(1, Ordering::Relaxed);
+        self.cleaner.uncleanable().remove(&partition.id);
         Ok(true)
     }
 
@@ -257,7 +277,13 @@ impl Repairer {
     }
 
     /// Completes a patch from all sources.
-    async fn fill(&self, partition: &Arc<Partition>, damage: &Damage, patch: &mut Patch) -> Filled {
+    async fn fill(
+        &self,
+        partition: &Arc<Partition>,
+        damage: &Damage,
+        patch: &mut Patch,
+        may_guess: bool,
+    ) -> Filled {
         let image = self.logs.metadata.current();
         let assigned = image.topics.partition(partition.id.topic_id, partition.id.partition);
         let replicas = assigned
@@ -266,34 +292,36 @@ impl Repairer {
             .filter(|id| **id != self.logs.config.node_id);
         let sources: Vec<Source> = replicas.map(|id| Source::Replica(*id)).chain([Source::Bucket]).collect();
         let (mut available, mut unasked) = (Vec::new(), None);
+        let mut whole = patch.clone();
         for source in sources {
-            match self.take_from(source, partition, patch, false).await {
+            match self.take_from(source, partition, &mut whole, false).await {
                 Ok(()) => available.push(source),
                 Err(why) => unasked = Some(why),
             }
         }
-        // A copy that lacks offsets may have lost them. It counts only if compaction or the size explains the gaps.
-        let mut with_gaps = patch.clone();
+        let mut with_gaps = whole.clone();
         for source in available {
             unasked = self.take_from(source, partition, &mut with_gaps, true).await.err().or(unasked);
         }
         let is_compacted = patch.is_compacted || self.logs.settings(partition, &image).compacted;
         let has_same_size = with_gaps.is_exact() && !damage.is_missing();
-        let believes_gaps = is_compacted
-            && !has_same_size
-            && with_gaps.missing() != patch.missing()
-            && !partition.was_gap(damage);
-        if has_same_size || is_compacted {
+        let is_discarded = !is_compacted && with_gaps.is_whole_or_discarded();
+        // Batches of a differently compacted copy bring deleted keys back: one of the logs may have dropped the tombstone.
+        if has_same_size || is_compacted && (may_guess || partition.was_gap(damage)) {
             *patch = with_gaps;
+        } else if !patch.is_compacted {
+            *patch = whole;
         }
         if unasked.is_none() {
             patch.confirm_own();
         }
+        let lacks_batches = !patch.missing().is_empty() && !patch.is_full();
+        let needs_new_log = lacks_batches && !is_discarded && (is_compacted || unasked.is_none());
         let mirror = self.logs.settings(partition, &image).mirror.clone();
         let unasked = unasked.map(|why| why.to_string()).or(mirror.map(|mirror| {
             format!("the source of mirror {mirror} may have these records, and Weir cannot ask it")
         }));
-        Filled { unasked, believes_gaps }
+        Filled { unasked, needs_new_log }
     }
 
     async fn take_from(

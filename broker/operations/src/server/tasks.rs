@@ -87,10 +87,7 @@ impl BrokerServer {
             move |before: Arc<Image>, image: Arc<Image>, changes: Changes, removals: Option<PastRemovals>| {
                 let (replicas, groups, transactions, share_coordinator) = followers.clone();
                 async move {
-                    if let Some(removals) = removals {
-                        replicas.delete_removed_logs(&image, &removals).await;
-                    }
-                    replicas.apply(&before, &image, &changes).await;
+                    replicas.apply(&before, &image, &changes, removals.as_ref()).await;
                     groups.follow(&before, &image, &changes);
                     transactions.update_shards(&before, &image, &changes);
                     share_coordinator.update_shards(&before, &image, &changes);

@@ -183,9 +183,9 @@ fn a_log_whose_topic_was_deleted_while_the_broker_was_down_is_deleted() {
 #[test]
 fn unflushed_records_without_a_topic_id_are_set_aside_after_a_crash() {
     // A power failure can leave the file missing or empty.
-    for is_missing in [true, false] {
+    for (is_missing, has_mark) in [(true, false), (false, false), (false, true)] {
         let first = async move |rig: Rig| {
-            rig.topic("t", &[1], &[]).await;
+            let id = rig.topic("t", &[1], &[]).await;
             assert_eq!(rig.produce("t", -1, batch(&["of any topic t"]).to_bytes()).await.error_code, 0);
             let dir = rig.broker.config.log_dirs[0].clone();
             let path = dir.join("t-0/partition.metadata");
@@ -194,13 +194,21 @@ fn unflushed_records_without_a_topic_id_are_set_aside_after_a_crash() {
                 false => fs.atomic_write(&path, b""),
             };
             rig.broker.host.disk(&dir).run(lose).await.unwrap().unwrap();
+            if !has_mark {
+                let mark = dir.join(format!("t-0/{id}.topic-id"));
+                rig.broker.host.disk(&dir).run(move |fs| fs.remove_file(&mark)).await.unwrap().unwrap();
+            }
             rig
         };
-        two_lives(first, async |rig: Rig| {
-            assert_eq!(records(&rig.fetch(&fetch_request("t", 0)).await), []);
+        two_lives(first, async move |rig: Rig| {
+            assert_eq!(records(&rig.fetch(&fetch_request("t", 0)).await).len(), usize::from(has_mark));
             let dir = rig.broker.config.log_dirs[0].clone();
             let names = rig.broker.host.disk(&dir).run(move |fs| fs.list(&dir).unwrap()).await.unwrap();
-            assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 1, "{names:?}");
+            assert_eq!(
+                names.iter().filter(|name| name.ends_with("-stray")).count(),
+                usize::from(!has_mark),
+                "{names:?}"
+            );
         });
     }
 }

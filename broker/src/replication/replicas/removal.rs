@@ -57,8 +57,8 @@ impl Replicas {
         }
     }
 
-    /// Deletes the logs of replicas that were removed while this broker was down. Call it before the first `apply`.
-    pub async fn delete_removed_logs(&self, image: &Image, removals: &PastRemovals) {
+    /// Deletes the logs of replicas that were removed while this broker was down.
+    pub(super) async fn delete_removed_logs(&self, image: &Image, removals: &PastRemovals) {
         for (name, dir) in self.log_dirs.found().into_iter().filter(|(name, _)| removals.has_name(name)) {
             let path = dir.files.partition_dir(&name.0, name.1);
             let job_path = path.clone();

@@ -9,14 +9,16 @@ use protocol::batch::HEADER_BYTES;
 
 use super::losses::Listing;
 use super::{LogFiles, swaps};
+use crate::deletion::Authority;
+use crate::deletion::segments::{self, Fate};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::landmarks::{Landmark, Landmarks};
 use crate::log::recover::{self, Recovery};
 use crate::log::truncate::{self, UnsyncedRange};
 use crate::log::unflushed::Unflushed;
 use crate::log::{LogConfig, placeholders, tiered};
-use crate::producer_snapshot;
-use crate::segment::{Existing, Segment};
+use crate::segment::{Existing, Segment, file_name};
+use crate::{producer_snapshot, scan};
 
 /// What the directory of a log contains.
 pub(super) struct Found {
@@ -196,9 +198,29 @@ fn load_segments(fs: &Fs, dir: &Arc<Path>, names: &[String]) -> io::Result<Vec<S
         segment.release();
         segment.inherited_bytes = segment.size_bytes;
         if let Some(previous) = segments.last_mut() {
+            let was_rolled = || names.binary_search(&file_name(base, "snapshot")).is_ok();
+            if segment.size_bytes == 0 && !was_rolled() && has_offset(fs, previous, base)? {
+                // Up to release 0.3, a deleted log could create such files in its successor.
+                tracing::warn!(file = %segment.path().display(), "removing an empty segment that hides records of the previous one");
+                segments::remove(fs, dir, vec![segment], &Fate::Deleted(Authority::Empty))?;
+                continue;
+            }
             previous.end_offset = base;
         }
         segments.push(segment);
     }
     Ok(segments)
+}
+
+/// Whether one of the batches of a segment includes an offset.
+fn has_offset(fs: &Fs, segment: &mut Segment, offset: i64) -> io::Result<bool> {
+    let mut is_found = false;
+    let size_bytes = segment.size_bytes;
+    scan::headers(segment.log_file(fs)?, 0, size_bytes, scan::SCAN_BYTES, |batch| {
+        let delta = offset.saturating_sub(batch.header.base_offset.0);
+        is_found = (0..=i64::from(batch.header.last_offset_delta)).contains(&delta);
+        !is_found
+    })?;
+    segment.release();
+    Ok(is_found)
 }

@@ -489,3 +489,34 @@ fn a_damaged_time_index_does_not_make_a_compacted_gap_a_loss() {
         assert_eq!(damaged(&open_with(fs, &LogFiles { cleaned_to: 96, ..committed("a-0") })), None);
     });
 }
+
+#[test]
+fn a_segment_that_is_removed_before_a_clean_shutdown_leaves_no_gap() {
+    for (number, is_open) in [(16, true), (16, false), (48, true), (48, false)] {
+        on_disk(move |fs| {
+            ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+            let [mut log, mut source] = ["a-0", "b-0"].map(|name| open_with(fs, &committed(name)));
+            if is_open {
+                log.segments[number as usize / 16].log_file(fs).expect("opened");
+            }
+            remove(fs, "a-0", number, false);
+            log.close(fs).expect("closed");
+            let mut log = open_with(fs, &LogFiles { clean: true, ..committed("a-0") });
+            assert_eq!(scrub(fs, &mut log).is_empty(), is_open, "{number}");
+            repair(fs, &mut log, &mut source);
+        });
+    }
+}
+
+#[test]
+fn an_empty_segment_among_the_offsets_of_another_hides_no_record() {
+    for offset in [40, 41, 100] {
+        on_disk(move |fs| {
+            ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+            fs.atomic_write(Path::new(&format!("/d/a-0/{offset:020}.log")), b"").expect("written");
+            let [mut log, mut source] = ["a-0", "b-0"].map(|name| open_with(fs, &committed(name)));
+            assert_eq!(scrub(fs, &mut log), []);
+            assert_eq!(read_all(fs, &mut log).expect("read"), read_all(fs, &mut source).expect("read"));
+        });
+    }
+}

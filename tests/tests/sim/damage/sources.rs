@@ -58,22 +58,28 @@ fn the_only_replica_repairs_a_leader_epoch_that_its_neighbours_contradict() {
 
 #[test]
 fn a_leader_without_an_exact_copy_of_its_damage_gives_way_and_fetches_its_log_again() {
+    fetch_again_with_delayed_cleaners(&[11]);
+    fetch_again_with_delayed_cleaners(&[12, 13]);
+}
+
+fn fetch_again_with_delayed_cleaners(delayed: &[i32]) {
     let mut case = Case::with_topic(Layout { brokers: 3, ..Layout::default() }, &[]);
     case.write(6);
     let (client, (_, value)) = (case.client.clone(), case.acknowledged[3].clone());
     case.run(async move { client.produce(TOPIC, 0, &value).await }).unwrap();
     case.write(10);
-    // Only the followers remove the offset 3.
-    case.cluster.machine(11).delay_tasks("log cleaner", 0);
+    // Only the other brokers remove the offset 3.
+    delayed.iter().for_each(|id| case.cluster.machine(*id).delay_tasks("log cleaner", 0));
     case.configure((OF_TOPIC, TOPIC), "cleanup.policy", "compact");
     case.cluster.world.run_for(10 * SECOND);
-    case.damage(11, &case.places(11), 2..5);
+    case.damage(11, &case.places_in(11, "t-0"), 2..5);
     assert_eq!(case.request_repair(11, VERIFY), Ok(vec![(REPAIRED.to_owned(), 2, 4)]));
     case.settle();
 
     let client = case.client.clone();
     assert_eq!(case.run(async move { client.topic(TOPIC).await }).unwrap().partitions[0].leader_id, 12);
-    assert!(case.places_in(11, "t-0").keys().eq(case.places_in(12, "t-0").keys()));
+    let offsets = case.places_in(11, "t-0").into_keys().filter(|offset| *offset != 3);
+    assert!(offsets.eq((0..3).chain(4..17)));
     let names =
         case.on_disk(11, |fs| ["/data", "/other"].map(|dir| fs.list(Path::new(dir)).unwrap()).concat());
     assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 1, "{names:?}");

@@ -201,10 +201,8 @@ async fn discard(
         .spawn("discard damaged records", async move { repairer.repair(&replica, Some(&discard)).await });
     let discarded =
         task.await.map_err(|_| failed("the repair has stopped"))?.map_err(|error| match error {
-            RepairError::Unasked(_) | RepairError::Unverified(_) | RepairError::StillEligible => {
-                (ErrorCode::ReplicaNotAvailable, error.to_string())
-            }
-            RepairError::Patch(error) => failed(error),
+            RepairError::Unasked(_) => (ErrorCode::ReplicaNotAvailable, error.to_string()),
+            _ => failed(error),
         })?;
     let remaining = partition.damage();
     let remaining = remaining.iter().filter(|left| left.offsets.start < end && left.offsets.end > start);
