@@ -187,6 +187,10 @@ impl Chaos {
         self.let_pass(SECOND);
         let first_tasks = self.tasks();
         for _ in 0..FAULTS_OF_A_SEED {
+            // A job must stop at the right step, and stay there during the right operation, so it needs many attempts.
+            if !self.topics.is_empty() && self.below(4) == 0 {
+                self.delay_job();
+            }
             let fault = self.fault();
             self.during(fault, |chaos| {
                 chaos.operate_nodes();

@@ -321,11 +321,11 @@ impl Client {
         self.host.clock().wall_ms()
     }
 
-    /// A batch of one record.
+    /// A batch of one record. Its key is the value, up to a `#`.
     pub fn batch(&self, options: BatchOptions, value: &str) -> Records {
         let mut batch = BatchBuilder::new(options);
-        // Of its own: a compaction must leave all of them.
-        batch.append(self.host.clock().wall_ms(), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
+        let key = value.split_once('#').map_or(value, |(key, _)| key);
+        batch.append(self.host.clock().wall_ms(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
         Records::from(batch.finish().to_bytes())
     }
 

@@ -34,7 +34,7 @@ pub struct Mix {
     /// An operation is listed more often if it is more likely.
     operations: Vec<Operation>,
     late_percent: u64,
-    has_transactions: bool,
+    transactional_writers: usize,
     pub(crate) is_tiered: bool,
 }
 
@@ -44,7 +44,7 @@ impl Mix {
         Mix {
             operations: Operation::ALL.into_iter().flat_map(repeat).collect(),
             late_percent: random.one_of(&[0, 40, 40, 90]),
-            has_transactions: random.once_in(2),
+            transactional_writers: random.one_of(&[0, 1, 3]),
             is_tiered,
         }
     }
@@ -80,8 +80,8 @@ impl Topic {
                 self.connect().client.relocate_for_ever(self.name, PARTITIONS_MAX),
             ),
         ];
-        if self.mix.has_transactions {
-            tasks.push(host.spawn("writer", self.connect().write_transactions()));
+        for number in 0..self.mix.transactional_writers {
+            tasks.push(host.spawn("writer", self.connect().write_transactions(number)));
         }
         tasks
     }

@@ -1,8 +1,10 @@
 //! The steps of runs that aim faults at the brokers on which their workload depends.
 
+use host::sim::Firewall;
 use protocol::Uuid;
 
-use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX};
+use super::lasting::BROKER_PORT;
+use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX, TOPIC};
 use crate::sim::connections::Endpoints;
 use crate::sim::findings::Findings;
 use crate::sim::{Cluster, Layout, invariants};
@@ -103,6 +105,28 @@ impl Chaos {
         self.cluster.world.partition(self.cluster.machine(id), follower);
         self.let_pass(self.millis(300));
         self.cut_power(id)
+    }
+
+    /// Each leaves records that the next leader lacks, so the logs diverge in several epochs.
+    pub(super) fn kill_leaders_in_turn(&mut self) -> bool {
+        for _ in 0..2 {
+            let [leader, successor, ..] = self.in_sync_replicas(TOPIC, 0)[..] else { return false };
+            let machine = |id| self.cluster.machine(id);
+            for follower in self.in_sync_replicas(TOPIC, 0).into_iter().skip(1) {
+                let source = if follower == successor { leader } else { successor };
+                self.cluster.world.block_port(
+                    machine(follower),
+                    machine(source),
+                    BROKER_PORT,
+                    Firewall::Reject,
+                );
+            }
+            self.let_pass(self.millis(800));
+            self.kill(leader);
+            self.let_pass(self.millis(1000));
+            self.bring_back();
+        }
+        true
     }
 
     /// Adds a random fault to the aimed one, and usually repairs both.

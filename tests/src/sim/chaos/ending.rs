@@ -30,8 +30,10 @@ impl Chaos {
     /// Returns the first broken promise. The writers must have ended.
     pub(super) fn check_ending(&mut self, first_tasks: &Tasks) -> Result<(), String> {
         self.audit()?;
+        self.check_no_strays()?;
         // A restart would hide these leaks.
         self.check_tasks(first_tasks, WAITING_TASKS)?;
+        self.check_deleted_segments()?;
         if !self.cluster.is_tiered() {
             self.check_descriptors()?;
         }
@@ -40,7 +42,6 @@ impl Chaos {
             let checked = self.audit().and_then(|()| self.check_no_alarm());
             checked.map_err(|fault| format!("{fault}, after a restart with the damage {harms:?}"))?;
         }
-        self.check_no_strays()?;
         if self.cluster.brokers.len() > 1 {
             let victim = self.a_broker();
             let harms = self.restart_all(Damage::SegmentsOf(victim));
@@ -117,20 +118,32 @@ impl Chaos {
         ids.iter().for_each(|id| drop(self.cluster.machine(*id).restart()));
         let mut harms = Vec::new();
         for (id, _) in &self.cluster.brokers {
+            let mut logs = self.on_disk(*id, logs_of_life);
             let harm = match damage {
                 Damage::DerivedFiles => harm_each_log,
-                Damage::SegmentsOf(victim) if victim == *id => harm_segments,
+                Damage::SegmentsOf(victim) if victim == *id => {
+                    // The manual says that one other replica cannot prove which records a compacted log has lost.
+                    logs.retain(|log| self.replica_count(log) > 2);
+                    harm_segments
+                }
                 _ => continue,
             };
             let random = Random::new(self.cluster.world.random());
             harms.extend(
-                self.on_disk(*id, move |fs| harm(fs, random)).iter().map(|harm| format!("{id}: {harm}")),
+                self.on_disk(*id, move |fs| harm(fs, &logs, random))
+                    .iter()
+                    .map(|harm| format!("{id}: {harm}")),
             );
         }
         ids.iter().for_each(|id| self.cluster.run(*id));
         // Retention runs in this time.
         self.let_pass(3 * SECOND);
         harms
+    }
+
+    fn replica_count(&self, log: &str) -> usize {
+        let logs = self.cluster.brokers.iter().flat_map(|(id, _)| self.on_disk(*id, logs_of_life));
+        logs.filter(|other| Path::new(other).file_name() == Path::new(log).file_name()).count()
     }
 
     pub(super) fn on_disk<T: Send + 'static>(
@@ -156,9 +169,9 @@ fn logs_of_life(fs: &Fs) -> Vec<String> {
 }
 
 /// Harms all files of one type in each log, other than segments. No repair and no second copy is then needed.
-fn harm_each_log(fs: &Fs, mut random: Random) -> Vec<String> {
+fn harm_each_log(fs: &Fs, logs: &[String], mut random: Random) -> Vec<String> {
     let mut harms = Vec::new();
-    for log in logs_of_life(fs) {
+    for log in logs {
         let mut files = harm::read_files(fs, Path::new(&log));
         // An empty file can only disappear, so it is chosen less often.
         files.retain(|path, content| !path.contains(".log") && (!content.is_empty() || random.once_in(4)));
@@ -174,9 +187,9 @@ fn harm_each_log(fs: &Fs, mut random: Random) -> Vec<String> {
 }
 
 /// Harms one segment of each log.
-fn harm_segments(fs: &Fs, mut random: Random) -> Vec<String> {
+fn harm_segments(fs: &Fs, logs: &[String], mut random: Random) -> Vec<String> {
     let mut harms = Vec::new();
-    for log in logs_of_life(fs) {
+    for log in logs {
         let mut files = harm::read_files(fs, Path::new(&log));
         files.retain(|path, _| harm::file_type(path) == "log");
         let harm = Harm::choose(&mut random, &files, &Files::new());

@@ -67,6 +67,9 @@ const FAULTS: &[Fault] = &[
     fault(3, "a machine came back", Chaos::bring_back),
     fault(0, "a broker died within a disk job", Chaos::crash_within_job),
     fault(0, "a broker's disk was full", |chaos| chaos.fill_disk(chaos.a_broker())),
+    fault(0, "all brokers died, and one lost power", Chaos::kill_all),
+    fault(0, "leaders died in turn, ahead of their successors", Chaos::kill_leaders_in_turn),
+    fault(0, "the syncs of all brokers were slow", Chaos::slow_down_syncs),
     fault(0, "the network was slow", Chaos::slow_down_network),
     fault(0, "the clients were cut from a broker", Chaos::cut_clients),
 ];
@@ -256,6 +259,20 @@ impl Chaos {
             true => machine.lose_power_after_operations(self.below(200)),
             false => machine.crash_after_operations(self.below(200)),
         }
+        true
+    }
+
+    fn kill_all(&mut self) -> bool {
+        let has_lost_power = self.cut_power(self.a_broker());
+        self.cluster.addresses().iter().for_each(|(id, _)| _ = self.kill(*id));
+        while self.bring_back() {}
+        has_lost_power
+    }
+
+    fn slow_down_syncs(&mut self) -> bool {
+        let faults = DiskFaults { sync_time: self.millis(60), ..DiskFaults::default() };
+        let healthy = self.cluster.brokers.iter().filter(|(id, _)| !self.stopped.failing.contains(id));
+        healthy.for_each(|(_, machine)| machine.set_disk_faults(faults.clone()));
         true
     }
 

@@ -16,7 +16,7 @@ use crate::sim::tiered::requests::{self, OF_TOPIC};
 /// No client moves this topic during the fault, so each partition keeps two healthy replicas.
 pub(super) const TOPIC: &str = "steady";
 pub(super) const PARTITIONS: i32 = 3;
-const BROKER_PORT: u16 = 9092;
+pub(super) const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 
 type Strike = fn(&mut Chaos, i32);

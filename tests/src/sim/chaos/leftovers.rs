@@ -1,12 +1,12 @@
 //! Nothing piles up: files, objects, tasks and descriptors return to their first level when the topics are gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use host::Fs;
-use protocol::ErrorCode;
-use storage::LogDir;
+use protocol::{ErrorCode, Uuid};
+use storage::{LogDir, MoveMark};
 
 use super::{Chaos, LIMIT, RECOVERY_MAX, SECOND};
 use crate::sim::connections::Endpoints;
@@ -59,8 +59,9 @@ impl Chaos {
         if remaining.is_empty() { Ok(()) } else { Err(format!("{what} pile up: {remaining:?}")) }
     }
 
-    fn on_all_disks(&self, find: fn(&Fs) -> Vec<String>) -> Vec<String> {
-        let of_broker = |id| self.on_disk(id, find).into_iter().map(move |path| format!("{path} on {id}"));
+    fn on_all_disks(&self, find: impl Fn(&Fs) -> Vec<String> + Clone + Send + 'static) -> Vec<String> {
+        let of_broker =
+            |id| self.on_disk(id, find.clone()).into_iter().map(move |path| format!("{path} on {id}"));
         self.cluster.brokers.iter().flat_map(|(id, _)| of_broker(*id)).collect()
     }
 
@@ -113,9 +114,17 @@ impl Chaos {
         })
     }
 
+    pub(super) fn check_deleted_segments(&mut self) -> Result<(), String> {
+        let first = self.on_all_disks(deleted_segments);
+        self.until_gone("deleted segments", |chaos| {
+            chaos.on_all_disks(deleted_segments).into_iter().filter(|file| first.contains(file)).collect()
+        })
+    }
+
     /// Call it before segments are damaged, because a repair may set a log aside.
     pub(super) fn check_no_strays(&self) -> Result<(), String> {
-        self.on_all_disks(needless_strays)
+        let leaderless = self.witness.leaderless.clone();
+        self.on_all_disks(move |fs| needless_strays(fs, &leaderless))
             .pop()
             .map_or(Ok(()), |stray| Err(format!("stray logs pile up: {stray}")))
     }
@@ -136,12 +145,24 @@ fn logs_of_users(fs: &Fs) -> Vec<String> {
     directories(fs).filter(|path| is_of_user(path) && !path.ends_with("-stray")).collect()
 }
 
-/// The manual says that a log stays if it has lost its `partition.metadata`.
-fn needless_strays(fs: &Fs) -> Vec<String> {
+fn deleted_segments(fs: &Fs) -> Vec<String> {
+    let files_of =
+        |log: String| fs.list(Path::new(&log)).into_iter().flatten().map(move |name| format!("{log}/{name}"));
+    logs_of_users(fs).into_iter().flat_map(files_of).filter(|file| file.ends_with(".deleted")).collect()
+}
+
+/// Leaves out what the manual says to stay: a log without a topic id or without a leader, the copy of an interrupted move
+/// between disks, and committed batches after a torn one. The last have their offsets in their name.
+fn needless_strays(fs: &Fs, leaderless: &BTreeSet<Uuid>) -> Vec<String> {
+    let is_copy = |path: &Path| MoveMark::read(fs, path).is_ok_and(|mark| mark == Some(MoveMark::Copying));
     let is_needless = |path: &Path| {
-        let id = LogDir::summarize(fs, path).ok().and_then(|log| log.topic_id);
-        let text = fs.read_to_end(&path.join("partition.metadata")).unwrap_or_default();
-        id.is_some_and(|id| String::from_utf8_lossy(&text).contains(&id.to_string()))
+        !is_copy(path)
+            && LogDir::summarize(fs, path)
+                .is_ok_and(|log| log.topic_id.is_some_and(|id| !leaderless.contains(&id)))
     };
-    directories(fs).filter(|path| path.ends_with("-stray") && is_needless(Path::new(path))).collect()
+    directories(fs)
+        .filter(|path| {
+            path.ends_with("-stray") && !path.contains(".00000000") && is_needless(Path::new(path))
+        })
+        .collect()
 }

@@ -31,6 +31,12 @@ pub fn look(brokers: &BTreeMap<i32, Arc<BrokerServer>>, image: &Image) -> Vec<St
     for topic in image.topics.iter() {
         for (index, registered) in topic.partitions.iter() {
             let id = PartitionId { topic_id: topic.id, partition: *index };
+            if registered.isr.iter().any(|member| !registered.replicas.contains(member)) {
+                broken.push(format!(
+                    "{}-{index}: the ISR has a broker without a replica: {registered:?}",
+                    topic.name
+                ));
+            }
             let Some(leader) = replica(brokers, image, registered.leader, id) else { continue };
             if leader.role() != Role::Leader || leader.leader_epoch() != registered.leader_epoch {
                 continue;

@@ -15,7 +15,7 @@ const CONFIGS: [(&str, &str); 7] = [
     ("index.interval.bytes", "100"),
     ("segment.ms", "9223372036854775807"),
     ("retention.ms", DAY_MS),
-    ("delete.retention.ms", "4000"),
+    ("delete.retention.ms", "500"),
     ("message.timestamp.type", "CreateTime"),
     ("cleanup.policy", "delete"),
 ];
@@ -174,12 +174,22 @@ impl Topic {
         let end =
             self.model.lock().partition(id, index).acknowledged.last().map_or(0, |(offset, _)| offset + 1);
         let offset = self.client.below(end.unsigned_abs() + 1) as i64;
+        let is_complete = async || {
+            let topic = self.client.topic_at(&leader, self.name).await.unwrap_or_default();
+            topic
+                .partitions
+                .get(index as usize)
+                .is_some_and(|it| it.isr_nodes.len() == it.replica_nodes.len())
+        };
+        let was_complete = is_complete().await;
         let result = requests::delete_records(&leader, (self.name, index), offset).await;
+        // As in Kafka, a replica that is down misses the deletion, and may lead before it has fetched again.
+        let is_final = result.is_ok() && was_complete && is_complete().await;
         let mut model = self.model.lock();
         let start = match result {
-            Ok(_) => &mut model.partition(id, index).deleted_to,
+            Ok(_) if is_final => &mut model.partition(id, index).deleted_to,
             Err(ErrorCode::PolicyViolation) => return Err(ErrorCode::PolicyViolation),
-            Err(_) => model.doubtful_starts.entry(index).or_default(),
+            _ => model.doubtful_starts.entry(index).or_default(),
         };
         *start = offset.max(*start);
         result.map(drop)

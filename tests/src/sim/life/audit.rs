@@ -12,7 +12,7 @@ use crate::sim::tiered::requests::{self, EARLIEST, Read};
 
 /// Open transactions must time out, and followers must learn the high watermark. A lost record stays lost.
 const ATTEMPTS: usize = 20;
-const FETCHES_MAX: usize = 400;
+const FETCHES_MAX: usize = 4000;
 
 impl Topic {
     /// Returns the first broken promise. The writers must have ended.
@@ -78,6 +78,8 @@ impl Topic {
         let mut timestamps = BTreeMap::new();
         let text = |bytes: bytes::Bytes| String::from_utf8_lossy(&bytes).into_owned();
         for _ in 0..FETCHES_MAX {
+            // Each response must list the aborted transactions of its own range.
+            read.bytes_max = 100 << self.client.below(6);
             let fetched = requests::fetch(&node, read).await?;
             let stored = fetched.batches.iter().flat_map(|batch| batch.records(1 << 20)).flatten().flatten();
             for one in

@@ -24,7 +24,7 @@ pub(super) struct TopicModel {
     pub(super) id: Option<Uuid>,
     pub(super) partition_count: i32,
     pub(super) may_be_compacted: bool,
-    /// By partition, the highest offset of a DeleteRecords with an unknown outcome.
+    /// By partition, the highest offset of a DeleteRecords with an unknown outcome, or that a replica may have missed.
     pub(super) doubtful_starts: BTreeMap<i32, i64>,
     /// The values of transactions whose commit was requested. They are sent by the name of the topic.
     pub(super) committable: BTreeSet<String>,

@@ -60,11 +60,12 @@ impl Topic {
         format!("{:x}", self.client.below(u64::MAX))
     }
 
-    pub(super) async fn write_transactions(self) {
+    pub(super) async fn write_transactions(self, number: usize) {
+        let transactional_id = format!("{}-{number}", self.name);
         while !self.client.is_stopped() {
             let id = self.model.lock().id;
             if let Ok(mut producer) =
-                Producer::init(&self.endpoints, self.name, Library::Java, TRANSACTION_TIMEOUT).await
+                Producer::init(&self.endpoints, &transactional_id, Library::Java, TRANSACTION_TIMEOUT).await
             {
                 producer.delivery_timeout = TRANSACTION_TIMEOUT / 2;
                 // A producer remembers the id of the topic.
@@ -81,20 +82,27 @@ impl Topic {
 
     async fn transact(&self, producer: &mut Producer) -> Result<(), ErrorCode> {
         let id = self.model.lock().id;
-        let values = vec![self.unique_value(), self.unique_value()];
+        let index = self.some_partition();
         producer.begin().await?;
-        let written = producer.send(self.name, &[(self.some_partition(), values.clone())].into()).await?;
-        self.client.pause_up_to(400).await;
+        let mut written = Vec::new();
+        let mut topic_ids = Vec::new();
+        for _ in 0..=self.client.below(4) {
+            let value = format!("{}#{}", self.some_record().key, self.unique_value());
+            written.extend(producer.send(self.name, &[(index, vec![value])].into()).await?);
+            topic_ids.extend(producer.topic_ids());
+            self.client.pause_up_to(500).await;
+        }
         if self.client.below(2) == 0 {
             return producer.end(false).await.map(|()| self.count(ABORTED));
         }
-        self.model.lock().committable.extend(values);
+        self.model.lock().committable.extend(written.iter().map(|one| one.value.clone()));
         producer.end(true).await?;
         self.count(COMMITTED);
         let mut model = self.model.lock();
-        if let Some(id) = id.filter(|id| producer.topic_ids().all(|used| used == *id)) {
+        if let Some(id) = id.filter(|id| topic_ids.iter().all(|used| used == id)) {
             for one in written {
-                let record = Record { key: one.value.clone(), value: Some(one.value) };
+                let key = one.value.split('#').next().unwrap_or_default().to_owned();
+                let record = Record { key, value: Some(one.value) };
                 model.partition(id, one.partition).acknowledged.push((one.offset, record));
             }
         }
