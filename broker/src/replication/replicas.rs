@@ -166,12 +166,7 @@ impl Replicas {
         }
         self.follow_settings(before, image, changes);
         let count = self.count();
-        for id in &changes.removed_topics {
-            if let Some(topic) = before.topics.by_id(*id) {
-                let indexes: Vec<i32> = topic.partitions.iter().map(|(index, _)| *index).collect();
-                self.remove(image, topic.id, &indexes, Removal::of(changes)).await;
-            }
-        }
+        self.remove_deleted_topics(before, image, changes).await;
         let mut known: BTreeMap<PathBuf, Vec<(Arc<Partition>, Registration)>> = BTreeMap::new();
         let mut new: BTreeMap<PathBuf, (Arc<Dir>, Vec<LogToOpen>)> = BTreeMap::new();
         for (topic_id, indexes) in &changes.topics {

@@ -98,7 +98,7 @@ fn recover(
     let mut change = rules.change(context, (topic.id, id.partition, partition), &is_live);
     let logs = current_logs(image, &change, partition, recovery);
     let missing: Vec<i32> = partition.replicas.iter().copied().filter(|id| !logs.contains_key(id)).collect();
-    let best = most_complete(&logs, Some(last_leader));
+    let best = most_complete(&without_damaged_epochs(&logs, partition.leader_epoch), Some(last_leader));
     let is_empty = best.is_none_or(|(_, log)| log.end_offset == 0);
     let wait_limit = |id: &i32| match id {
         _ if *id == last_leader => Duration::MAX,
@@ -147,6 +147,18 @@ fn current_logs<'a>(
         (is_current && change.is_acceptable(*id)).then_some((*id, log))
     };
     partition.replicas.iter().filter_map(current).collect_map()
+}
+
+/// Leaves out the logs with an epoch that no leader has had, if another is as long. No checksum covers the epoch of a batch.
+fn without_damaged_epochs<'a>(
+    logs: &BTreeMap<i32, &'a ReplicaLog>,
+    leader_epoch: i32,
+) -> BTreeMap<i32, &'a ReplicaLog> {
+    let is_possible = |log: &ReplicaLog| log.epochs.iter().all(|entry| entry.epoch <= leader_epoch);
+    let possible_end = logs.values().filter(|log| is_possible(log)).map(|log| log.end_offset).max();
+    let mut kept = logs.clone();
+    kept.retain(|_, log| is_possible(log) || Some(log.end_offset) > possible_end);
+    kept
 }
 
 fn most_complete<'a>(

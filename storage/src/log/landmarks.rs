@@ -1,4 +1,4 @@
-//! Empty files whose names explain why a log lacks offsets. Opening the log treats other missing offsets as lost.
+//! Files whose names explain why a log lacks offsets. Opening the log treats other missing offsets as lost.
 //!
 //!     00000000000000000431.CRC.log-start      the records below were deleted
 //!     00000000000000001200.CRC.local-start    the records below are only in the bucket

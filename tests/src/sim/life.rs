@@ -60,13 +60,23 @@ pub struct Topic {
     model: Arc<Mutex<TopicModel>>,
     /// How often each operation has succeeded.
     pub happened: Arc<Mutex<BTreeMap<&'static str, usize>>>,
+    /// How often each operation was requested.
+    pub(crate) attempted: Arc<Mutex<BTreeMap<&'static str, usize>>>,
 }
 
 impl Topic {
     pub fn new(name: &'static str, mix: &Mix, endpoints: Endpoints, client: &Client) -> Topic {
         let events = Operation::ALL.map(Operation::event).into_iter().chain(writers::EVENTS);
         let happened = Arc::new(Mutex::new(events.map(|event| (event, 0)).collect()));
-        Topic { name, mix: mix.clone(), endpoints, client: client.clone(), model: Arc::default(), happened }
+        Topic {
+            name,
+            mix: mix.clone(),
+            endpoints,
+            client: client.clone(),
+            model: Arc::default(),
+            happened,
+            attempted: Arc::default(),
+        }
     }
 
     /// The tasks end when the client is stopped.
@@ -89,6 +99,10 @@ impl Topic {
     /// This topic on new connections.
     pub fn connect(&self) -> Topic {
         Topic { client: self.client.through(self.endpoints.connect().client), ..self.clone() }
+    }
+
+    fn count_attempt(&self, event: &'static str) {
+        *self.attempted.lock().entry(event).or_default() += 1;
     }
 
     fn count(&self, event: &'static str) {

@@ -307,7 +307,7 @@ impl Repairer {
         let has_same_size = with_gaps.is_exact() && !damage.is_missing();
         let is_discarded = !is_compacted && with_gaps.is_whole_or_discarded();
         // Batches of a differently compacted copy bring deleted keys back: one of the logs may have dropped the tombstone.
-        if has_same_size || is_compacted && (may_guess || partition.was_gap(damage)) {
+        if has_same_size || partition.was_gap(damage) || is_compacted && may_guess {
             *patch = with_gaps;
         } else if !patch.is_compacted {
             *patch = whole;

@@ -37,6 +37,15 @@ impl Removal {
 }
 
 impl Replicas {
+    pub(super) async fn remove_deleted_topics(&self, before: &Image, image: &Image, changes: &Changes) {
+        for id in &changes.removed_topics {
+            if let Some(topic) = before.topics.by_id(*id) {
+                let indexes: Vec<i32> = topic.partitions.iter().map(|(index, _)| *index).collect();
+                self.remove(image, topic.id, &indexes, Removal::of(changes)).await;
+            }
+        }
+    }
+
     /// Removes partitions from the map, and their logs from their places.
     pub(super) async fn remove(&self, image: &Image, topic_id: Uuid, indexes: &[i32], removal: Removal) {
         for index in indexes {

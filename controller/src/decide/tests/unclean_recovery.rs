@@ -64,6 +64,7 @@ fn the_most_complete_log_is_elected() {
         ([old(500), new(100), new(99)], 2, "a longer log has diverged"),
         ([old(500), new(100), old(5)], 2, "a later epoch beats more records"),
         ([new(100), new(100), new(100)], 3, "the last leader wins a tie"),
+        ([old(12), old(12), log(&[(0, 0), (64, 9)], 12)], 1, "no leader has had that epoch"),
         ([old(60), new(11), old(60)], 3, "the last leader committed records of an earlier epoch"),
         ([committed(60), new(11), log(&[], 0)], 1, "the high watermark shows which records count"),
         ([old(100), emptied(100), emptied(100)], 3, "deleted records stay deleted"),

@@ -8,7 +8,7 @@ use host::Fs;
 use protocol::{ErrorCode, Uuid};
 use storage::{LogDir, MoveMark};
 
-use super::{Chaos, LIMIT, RECOVERY_MAX, SECOND};
+use super::{Chaos, LIMIT, SECOND};
 use crate::sim::connections::Endpoints;
 use crate::sim::invariants::tiered_logs;
 use crate::sim::tiered::requests;
@@ -23,6 +23,8 @@ const IDLE_TIME_MAX: Duration = Duration::from_mins(11);
 /// The tasks that wait for these settings.
 pub(super) const WAITING_TASKS: &[&str] =
     &["wire connection", "wire client", "remove segments", "remove log"];
+/// By default, a follower removes deleted segments a minute after its next retention check, which runs every five.
+const REMOVAL_DELAY_MAX: Duration = Duration::from_mins(7);
 const LOG_DIRS: [&str; 2] = ["/data", "/other"];
 
 impl Chaos {
@@ -55,7 +57,7 @@ impl Chaos {
     }
 
     fn until_gone(&mut self, what: &str, remaining: impl Fn(&Chaos) -> Vec<String>) -> Result<(), String> {
-        let remaining = self.wait(2 * RECOVERY_MAX, remaining);
+        let remaining = self.wait(REMOVAL_DELAY_MAX, remaining);
         if remaining.is_empty() { Ok(()) } else { Err(format!("{what} pile up: {remaining:?}")) }
     }
 

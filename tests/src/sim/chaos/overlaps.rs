@@ -1,7 +1,7 @@
 //! Records which operations took place during which faults.
 //!
 //! A random fault counts only until the next one strikes, although most last longer. An operation of a client counts
-//! only if it succeeds in that time.
+//! if it is requested or succeeds in that time.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,8 @@ impl Chaos {
     fn operation_counts(&self) -> Counts {
         let mut counts =
             Counts::from(nodes::EVENTS.map(|event| (event, *self.struck.get(event).unwrap_or(&0))));
-        for (event, times) in self.topics.iter().flat_map(|topic| topic.happened.lock().clone()) {
+        let of_topics = self.topics.iter().flat_map(|topic| [&topic.attempted, &topic.happened]);
+        for (event, times) in of_topics.flat_map(|counts| counts.lock().clone()) {
             *counts.entry(event).or_default() += times;
         }
         let replicas = self.cluster.live_brokers().into_values().flat_map(|broker| broker.replicas.all());

@@ -62,6 +62,7 @@ impl Topic {
         self.create(&deleted).await;
         while !self.client.is_stopped() && !self.mix.operations.is_empty() {
             let operation = self.one_of(&self.mix.operations);
+            self.count_attempt(operation.event());
             let result = self.perform(operation, &mut deleted).await;
             tracing::info!("{operation:?} of {}: {result:?}", self.name);
             result.iter().for_each(|()| self.count(operation.event()));

@@ -93,9 +93,11 @@ impl Topic {
             self.client.pause_up_to(500).await;
         }
         if self.client.below(2) == 0 {
+            self.count_attempt(ABORTED);
             return producer.end(false).await.map(|()| self.count(ABORTED));
         }
         self.model.lock().committable.extend(written.iter().map(|one| one.value.clone()));
+        self.count_attempt(COMMITTED);
         producer.end(true).await?;
         self.count(COMMITTED);
         let mut model = self.model.lock();

@@ -32,8 +32,7 @@ impl Comparison<'_> {
                     offset = gap.end;
                     continue;
                 }
-                let gap = self.partition.gap_at(offset).await?;
-                let Some(gap) = gap.filter(|gap| self.can_fill(&gap.offsets, offsets)) else { break };
+                let Some(gap) = self.partition.gap_at(offset).await? else { break };
                 let (marked, segment) = (gap.offsets.clone(), gap.segment());
                 match self.partition.mark_gap(gap).await {
                     Ok(true) => gaps.push((marked, source)),
@@ -86,13 +85,5 @@ impl Comparison<'_> {
             self.pause(step.bytes).await?;
         }
         Ok(())
-    }
-
-    /// Whether a repair can complete a gap. Otherwise the damage would stop consumers at offsets that have no records:
-    /// only the repair of a compacted topic believes that.
-    fn can_fill(&self, gap: &Range<i64>, present: &Range<i64>) -> bool {
-        let start = self.partition.local_start().max(self.partition.offsets().log_start).0;
-        self.logs.settings(self.partition, &self.logs.metadata.current()).compacted
-            || present.start <= gap.start.max(start) && gap.end <= present.end
     }
 }
