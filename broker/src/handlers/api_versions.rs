@@ -8,7 +8,9 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::{Context, Reply, api_versions_response};
 
+use super::standby;
 use crate::broker::Broker;
+use crate::replication::follower_checks;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -53,6 +55,8 @@ pub async fn handle(
         supported_features: supported().into_iter().filter(is_tellable).map(range).collect(),
         finalized_features_epoch: image.end_offset - 1,
         finalized_features: image.features.iter().filter(|(_, level)| *level > 0).map(finalized).collect(),
+        lacks_controller: standby::is_weir(&cx)
+            && !follower_checks::has_controller(&broker.logs, &broker.link),
         ..response
     })
 }

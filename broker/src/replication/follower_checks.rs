@@ -58,7 +58,7 @@ pub async fn run(logs: &LocalLogs, link: &ControllerLink, changes: &IsrChanges, 
     }
 }
 
-fn has_controller(logs: &LocalLogs, link: &ControllerLink) -> bool {
+pub(crate) fn has_controller(logs: &LocalLogs, link: &ControllerLink) -> bool {
     link.time_without_response() < silence_max(logs) + logs.config.heartbeat_interval
 }
 

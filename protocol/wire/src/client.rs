@@ -4,6 +4,7 @@
 //!       Node   one address: connects, authenticates, selects versions (broker -> controller, follower -> leader)
 //!         Connection  one stream: pipelined requests, responses in order
 
+mod any_broker;
 mod cluster;
 mod connection;
 mod coordinator;

@@ -17,8 +17,10 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Request, Str, Uuid};
 
+use super::any_broker;
 use super::connection::CallError;
-use super::node::{Node, NodeOptions, Pool};
+use super::node::{Node, NodeOptions, Pool, Session};
+use crate::BoxFuture;
 
 /// The reason why a cluster operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -221,31 +223,43 @@ impl Cluster {
         is_repeatable: bool,
     ) -> Result<R::Response, ClusterError> {
         let mut retry = self.retry();
+        let mut untried = self.nodes();
         loop {
-            match self.call_any_once(request, is_repeatable).await {
-                Err(error) if self.may_repeat(&error, is_repeatable) && retry.wait(&error).await => {}
-                result => return result,
+            let session = self.connect_to_any(&mut untried, &mut retry).await?;
+            let error = match session.call(request).await {
+                Err(error) if is_repeatable && error.is_retriable() => error.into(),
+                result => return Ok(result?),
+            };
+            if untried.is_empty() {
+                if !retry.wait(&error).await {
+                    return Err(error);
+                }
+                untried = self.nodes();
             }
         }
     }
 
-    fn may_repeat(&self, error: &ClusterError, is_repeatable: bool) -> bool {
-        is_repeatable || matches!(error, ClusterError::Call(CallError::Connect { .. }))
-    }
-
-    async fn call_any_once<R: Request>(
-        &self,
-        request: &R,
-        is_repeatable: bool,
-    ) -> Result<R::Response, ClusterError> {
-        let mut last = ClusterError::NoBootstrap;
-        for address in self.addresses() {
-            match self.inner.pool.node(&address).call(request).await.map_err(ClusterError::Call) {
-                Err(error) if error.is_retriable() && self.may_repeat(&error, is_repeatable) => last = error,
-                result => return result,
+    /// Connects to one of the `untried` nodes, and removes it from them. If none connects, it tries all nodes again
+    /// until the deadline.
+    fn connect_to_any<'a>(
+        &'a self,
+        untried: &'a mut Vec<Node>,
+        retry: &'a mut Retry<'_>,
+    ) -> BoxFuture<'a, Result<Session, ClusterError>> {
+        Box::pin(async move {
+            let (clock, options) = (self.clock(), self.options());
+            let mut connected = any_broker::connect(clock, options, untried).await;
+            while let Err(error) = &connected
+                && retry.wait(error).await
+            {
+                *untried = self.nodes();
+                let attempt = any_broker::connect(clock, options, untried);
+                connected = clock.timeout_at(retry.deadline, attempt).await.unwrap_or(connected);
             }
-        }
-        Err(last)
+            let (at, session) = connected?;
+            untried.remove(at);
+            Ok(session)
+        })
     }
 
     /// The node of a broker in the cached metadata.
@@ -259,7 +273,7 @@ impl Cluster {
     }
 
     /// Known brokers, beginning with a random one, and then the bootstrap servers.
-    fn addresses(&self) -> Vec<String> {
+    fn nodes(&self) -> Vec<Node> {
         let mut known: Vec<String> = self.view().brokers.values().cloned().collect();
         if !known.is_empty() {
             let first = self.inner.host.entropy().below(known.len() as u64) as usize;
@@ -275,7 +289,7 @@ impl Cluster {
                 self.inner.bootstrap.iter().position(|it| it == address).unwrap_or(usize::MAX)
             });
         }
-        known
+        known.iter().map(|address| self.node_at(address)).collect()
     }
 
     /// Fetches and caches the metadata of the brokers and of these topics. None selects all topics.

@@ -88,3 +88,17 @@ fn brokers_keep_serving_without_controllers_also_after_a_pause() {
     }
     assert!(accepts_writes(&cluster));
 }
+
+#[test]
+fn commands_use_a_broker_without_a_controller_only_if_there_is_no_other() {
+    let cluster = start();
+    cluster.machines().for_each(|(_, other)| cluster.world.partition(other, cluster.machine(LEADER)));
+    cluster.world.run_for(25 * SECOND);
+    // Only the others know that the first broker is fenced.
+    for (bootstrap_count, live_count) in [(3, 2), (1, 3)] {
+        let bootstrap = cluster.addresses().into_iter().take(bootstrap_count).map(|(_, address)| address);
+        let client = wire::client::Cluster::new(&cluster.world.host(), bootstrap, Default::default());
+        let metadata = cluster.world.block_on(SECOND, async move { client.refresh(None).await });
+        assert_eq!(metadata.unwrap().unwrap().brokers.len(), live_count);
+    }
+}

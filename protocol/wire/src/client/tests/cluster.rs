@@ -299,3 +299,20 @@ fn a_client_that_fails_fast_waits_once_for_a_coordinator_that_refuses_connection
     });
     assert_eq!(done, Ok(()));
 }
+
+#[test]
+fn silent_brokers_delay_a_call_only_briefly_and_never_beyond_its_limit() {
+    let world = World::new(6);
+    start(&world, &Arc::default());
+    let silent = ["s1", "s2", "s3"];
+    silent.iter().for_each(|name| world.partition(world.driver(), &world.node(name)));
+    let mut options = ClusterOptions { retry_max: Duration::from_secs(10), ..Default::default() };
+    options.node.connect_timeout = Duration::from_secs(5);
+    for (last, succeeds, seconds) in [(Some("b2"), true, 1), (None, false, 10)] {
+        let bootstrap = silent.into_iter().chain(last).map(|name| format!("{name}:9092"));
+        let (cluster, began) = (Cluster::new(&world.host(), bootstrap, options.clone()), world.now());
+        let result =
+            world.block_on(Duration::from_secs(60), async move { cluster.refresh(None).await.is_ok() });
+        assert_eq!((result, (world.now() - began).as_secs()), (Ok(succeeds), seconds));
+    }
+}
