@@ -9,6 +9,10 @@ use protocol::Uuid;
 use protocol::ids::PartitionId;
 use storage::LogSummary;
 
+/// Below the epoch of any log. A partition that has been without a leader since the removal may have lost records, so an
+/// operator may need the log.
+const KEPT: i32 = i32::MIN;
+
 /// By topic name and partition, the last leader epoch in which this broker had the replica of each topic id. A
 /// replica that returns is listed until it is in sync.
 #[derive(Debug, Default)]
@@ -32,6 +36,11 @@ impl PastRemovals {
                     self.epochs_of(&topic.name, change.partition_id).remove(&topic.id);
                 } else if has_node(&change.replicas) == Some(false) && partition.replicas.contains(&node_id) {
                     self.epochs_of(&topic.name, change.partition_id).insert(topic.id, partition.leader_epoch);
+                }
+                if !partition.merge(change).has_leader() {
+                    self.epochs_of(&topic.name, change.partition_id)
+                        .entry(topic.id)
+                        .and_modify(|epoch| *epoch = KEPT);
                 }
             }
             _ => {}
@@ -72,6 +81,7 @@ mod tests {
                 partition_id: 0,
                 replicas: vec![1],
                 isr: vec![1],
+                leader: 1,
                 leader_epoch: 5,
                 ..Default::default()
             }
@@ -102,5 +112,16 @@ mod tests {
         assert!(!may_delete(&deletion, 8, 5), "it belongs to another topic of that name");
         assert!(!may_delete(&[move_to(2), move_to(1)], 7, 5), "the replica has returned");
         assert!(!may_delete(&[move_to(2)], 7, 6), "the metadata is older than the log");
+        let lead = |leader| {
+            Record::from(PartitionChangeRecord {
+                topic_id: Uuid(7),
+                partition_id: 0,
+                leader,
+                ..Default::default()
+            })
+        };
+        let outage = [move_to(2), lead(metadata::NO_LEADER), lead(2)];
+        assert!(!may_delete(&outage, 7, 5), "the new replica may have returned with an empty disk");
+        assert!(may_delete(&[&outage[..], &deletion].concat(), 7, 5));
     }
 }

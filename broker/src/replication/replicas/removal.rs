@@ -75,10 +75,8 @@ impl Replicas {
                 continue;
             };
             let registered = log.topic_id.and_then(|id| image.topics.partition(id, name.1));
-            // The log stays if its partition is in trouble, because an operator may need it.
-            let may_be_needed =
-                registered.is_some_and(|it| !it.has_leader() || it.replicas.contains(&self.node_id));
-            if may_be_needed || !removals.includes(&name, &log) {
+            let has_returned = registered.is_some_and(|it| it.replicas.contains(&self.node_id));
+            if has_returned || !removals.includes(&name, &log) {
                 continue;
             }
             tracing::info!(
