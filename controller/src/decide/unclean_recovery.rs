@@ -98,7 +98,7 @@ fn recover(
     let mut change = rules.change(context, (topic.id, id.partition, partition), &is_live);
     let logs = current_logs(image, &change, partition, recovery);
     let missing: Vec<i32> = partition.replicas.iter().copied().filter(|id| !logs.contains_key(id)).collect();
-    let best = most_complete(&without_damaged_epochs(&logs, partition.leader_epoch), Some(last_leader));
+    let best = most_complete(&logs, partition);
     let is_empty = best.is_none_or(|(_, log)| log.end_offset == 0);
     let wait_limit = |id: &i32| match id {
         _ if *id == last_leader => Duration::MAX,
@@ -131,7 +131,7 @@ pub(super) fn most_complete_running(
     if recovery.leader_epoch != partition.leader_epoch || partition.replicas.iter().any(is_unknown) {
         return None;
     }
-    most_complete(&logs, partition.last_known_elr.first().copied()).map(|(id, _)| id)
+    most_complete(&logs, partition).map(|(id, _)| id)
 }
 
 /// The reported logs of the replicas that can lead now.
@@ -163,8 +163,10 @@ fn without_damaged_epochs<'a>(
 
 fn most_complete<'a>(
     logs: &BTreeMap<i32, &'a ReplicaLog>,
-    last_leader: Option<i32>,
+    partition: &Partition,
 ) -> Option<(i32, &'a ReplicaLog)> {
+    let logs = without_damaged_epochs(logs, partition.leader_epoch);
+    let last_leader = partition.last_known_elr.first().copied();
     let mut candidates: Vec<(i32, &ReplicaLog)> = logs.iter().map(|(id, log)| (*id, *log)).collect();
     if let Some(base) = last_leader.and_then(|id| logs.get(&id)) {
         candidates.retain(|(_, log)| includes(log, base, base.end_offset));

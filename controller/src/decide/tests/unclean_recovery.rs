@@ -122,7 +122,9 @@ fn only_an_operator_elects_without_the_last_leader_and_gets_the_most_complete_lo
     let reported = reports(&world, &logs, 10 * RECOVERY_WAIT_MAX);
     assert_eq!(elected(&world, &reported, &[1, 2]), None);
     let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
-    for (reported, leader) in [(reported, 2), (Recoveries::new(), 1)] {
+    let impossible_epoch = [(1, log(&[(0, 0), (4096, 50)], 100)), (2, log(&[(0, 0)], 200))];
+    let damaged = reports(&world, &impossible_epoch, RECOVERY_WAIT_MAX);
+    for (reported, leader) in [(reported, 2), (damaged, 2), (Recoveries::new(), 1)] {
         let records = elect_leaders(&world.context(), &request, &reported).unwrap().records;
         assert_eq!(leader_after(&world, &records), Some(leader));
     }
