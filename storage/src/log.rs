@@ -484,8 +484,7 @@ impl Log {
     /// The leader epochs from where the log has all batches. A copy or a recovery of a compacted log lacks the epochs
     /// whose batches were removed, so earlier entries can contradict those of an equal log.
     pub fn complete_leader_epochs(&self) -> Vec<(i32, i64)> {
-        let thinned_end = [Landmark::Compacted, Landmark::CopiedGaps].map(|it| self.landmarks.get(it));
-        let from = thinned_end.into_iter().fold(self.cleaned_to, i64::max).min(self.log_end_offset - 1);
+        let from = self.landmarks.gaps_end().max(self.cleaned_to).min(self.log_end_offset - 1);
         let all = self.leader_epochs.entries();
         let in_force = all.partition_point(|(_, start)| *start <= from).saturating_sub(1);
         all[in_force..].iter().map(|(epoch, start)| (*epoch, from.max(*start))).collect()

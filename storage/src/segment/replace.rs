@@ -26,17 +26,28 @@ impl Segment {
         if fs.exists(&path) {
             return Ok(());
         }
-        let file = fs.open(&path, OpenMode::CreateNew)?;
+        // After a failure, the open file must still supply the batches.
+        let copy = path.with_extension("removed.tmp");
+        if let Err(error) = self.copy_open_file(fs, &copy) {
+            let _ = fs.remove_file(&copy);
+            return Err(error);
+        }
+        fs.rename(&copy, &path)?;
         tracing::error!(file = %path.display(), "a segment was removed while its log was open; free space with `weir topic delete-records` instead");
-        let removed = self.log.take();
+        self.log = None;
         self.inherited_bytes = self.size_bytes;
         self.forget_positions();
-        file.set_len(self.size_bytes)?;
-        if let Some(removed) = removed {
-            copy_bytes(&removed, 0..self.size_bytes.min(removed.len()?), &file, 0)?;
-        }
-        file.sync()?;
         fs.sync_dir(&self.dir)
+    }
+
+    fn copy_open_file(&self, fs: &Fs, to: &Path) -> io::Result<()> {
+        let file = fs.open(to, OpenMode::Create)?;
+        file.set_len(self.size_bytes)?;
+        if let Some(removed) = &self.log {
+            copy_bytes(removed, 0..self.size_bytes.min(removed.len()?), &file, 0)?;
+            keep_modified(&file, removed.modified_ms()?);
+        }
+        file.sync()
     }
 
     /// Like `replace_if_removed`, without a system call while the file is open.

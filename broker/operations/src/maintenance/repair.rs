@@ -172,8 +172,13 @@ impl Repairer {
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
             let Filled { unasked, needs_new_log } =
                 self.fill(partition, &damage, &mut patch, discard.is_some()).await;
-            if needs_new_log && discard.is_none() && self.refetch(partition, &damage).await? {
-                break;
+            if needs_new_log && discard.is_none() {
+                match self.refetch(partition, &damage).await {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    Err(error @ RepairError::NoSpace(_)) => failure = Some(error),
+                    Err(error) => return Err(error),
+                }
             }
             has_reached_all &= unasked.is_none();
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
@@ -204,7 +209,7 @@ impl Repairer {
                 }
                 Some(Err(PatchError::Log(error))) => return Err(self.log_failed(partition, error)),
                 // Other ranges may need no free space.
-                Some(Err(error)) => failure = Some(error),
+                Some(Err(error)) => failure = Some(error.into()),
                 Some(Ok(false)) | None => {}
             }
             offset = damage.offsets.end;
@@ -214,7 +219,7 @@ impl Repairer {
         }
         let Some(failure) = failure else { return Ok(all_discarded) };
         self.stop_leading(partition).await;
-        Err(failure.into())
+        Err(failure)
     }
 
     /// Lets an intact replica lead, if there is one.
@@ -232,7 +237,6 @@ impl Repairer {
         let size_bytes = partition.measure().log.size_bytes;
         let dir = self.logs.log_dirs.dir(&partition.place().log_dir);
         if dir.is_some_and(|dir| dir.room.spare_bytes(Writer::Optional) < size_bytes) {
-            self.stop_leading(partition).await;
             return Err(RepairError::NoSpace(size_bytes));
         }
         let Some(intact) =

@@ -520,3 +520,31 @@ fn an_empty_segment_among_the_offsets_of_another_hides_no_record() {
         });
     }
 }
+
+#[test]
+fn a_removed_segment_that_is_still_open_keeps_its_records_on_a_full_disk() {
+    let world = World::new(1);
+    let node = world.node("a");
+    let run = |job: Box<dyn FnOnce(&Fs) -> Log + Send>| {
+        let disk = node.host().disk(Path::new("/d"));
+        world.block_on(Duration::from_secs(60), async move { disk.run(job).await }).unwrap().unwrap()
+    };
+    let mut log = run(Box::new(|fs| {
+        write_log(fs, "a-0");
+        let mut log = open_with(fs, &committed("a-0"));
+        log.segments[1].log_file(fs).expect("opened");
+        remove(fs, "a-0", 16, false);
+        log
+    }));
+    node.set_disk_faults(host::sim::DiskFaults { capacity_bytes: 0, ..Default::default() });
+    let mut log = run(Box::new(move |fs| {
+        assert!(log.segments[1].replace_if_removed(fs).is_err());
+        log
+    }));
+    node.set_disk_faults(host::sim::DiskFaults::default());
+    run(Box::new(move |fs| {
+        assert_eq!(scrub(fs, &mut log), []);
+        assert!(fs.exists(&segment_path("a-0", 16)));
+        log
+    }));
+}

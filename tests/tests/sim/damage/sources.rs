@@ -62,7 +62,7 @@ fn a_leader_without_an_exact_copy_of_its_damage_gives_way_and_fetches_its_log_ag
     fetch_again_with_delayed_cleaners(&[12, 13]);
 }
 
-fn fetch_again_with_delayed_cleaners(delayed: &[i32]) {
+fn compacted_differently(delayed: &[i32]) -> Case {
     let mut case = Case::with_topic(Layout { brokers: 3, ..Layout::default() }, &[]);
     case.write(6);
     let (client, (_, value)) = (case.client.clone(), case.acknowledged[3].clone());
@@ -72,6 +72,29 @@ fn fetch_again_with_delayed_cleaners(delayed: &[i32]) {
     delayed.iter().for_each(|id| case.cluster.machine(*id).delay_tasks("log cleaner", 0));
     case.configure((OF_TOPIC, TOPIC), "cleanup.policy", "compact");
     case.cluster.world.run_for(10 * SECOND);
+    case
+}
+
+#[test]
+fn a_leader_without_space_for_a_new_log_gives_way_and_repairs_what_it_can() {
+    let case = compacted_differently(&[11]);
+    let places = case.places_in(11, "t-0");
+    case.damage(11, &places, 2..5);
+    case.damage(11, &places, 12..13);
+    let limit = |capacity_bytes| host::sim::DiskFaults { capacity_bytes, ..Default::default() };
+    case.cluster.machine(11).set_disk_faults(limit(1000));
+    case.cluster.world.run_for(2 * SECOND);
+    let found = case.request_repair(11, VERIFY).unwrap();
+    assert!(
+        found.contains(&(REPAIRED.to_owned(), 12, 12)) && found.contains(&(DAMAGED.to_owned(), 2, 4)),
+        "{found:?}"
+    );
+    case.cluster.world.run_for(5 * SECOND);
+    assert_eq!(case.read().map(|records| records.len()), Some(16));
+}
+
+fn fetch_again_with_delayed_cleaners(delayed: &[i32]) {
+    let case = compacted_differently(delayed);
     case.damage(11, &case.places_in(11, "t-0"), 2..5);
     assert_eq!(case.request_repair(11, VERIFY), Ok(vec![(REPAIRED.to_owned(), 2, 4)]));
     case.settle();
