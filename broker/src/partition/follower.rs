@@ -31,6 +31,8 @@ pub enum FollowError {
     /// The response belongs to another epoch or does not start at the log end. It is dropped.
     #[error("this replica is no longer a follower in that leader epoch")]
     Stale,
+    #[error("this replica must leave the ISR and the ELR before it gives up committed records")]
+    Eligible,
     #[error("the leader's records cannot be appended: {0}")]
     Append(#[from] storage::AppendError),
     #[error("the log cannot be written: {0}")]
@@ -45,7 +47,7 @@ impl FollowError {
         match self {
             FollowError::Io(error) => !host::is_transient(error),
             FollowError::Append(error) => error.is_failure(),
-            FollowError::Stale | FollowError::Disk(_) => false,
+            FollowError::Stale | FollowError::Eligible | FollowError::Disk(_) => false,
         }
     }
 }
@@ -255,12 +257,15 @@ impl Partition {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
             if let Some(target) = target(&log) {
+                let authority = partition.state().truncation_authority();
                 if target < log.high_watermark() {
+                    if authority == Authority::UncommittedTail && partition.state().membership.is_eligible {
+                        return Err(FollowError::Eligible);
+                    }
                     let (topic, index) = (&partition.topic, partition.id.partition);
                     let high_watermark = log.high_watermark();
                     tracing::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }
-                let authority = partition.state().truncation_authority();
                 log.truncate_to(fs, target, authority)?;
             }
             partition.state().observe(&mut log);

@@ -41,6 +41,8 @@ pub(super) struct Membership {
     pub(super) partition_epoch: i32,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
+    /// Whether this replica is in the ISR or the ELR, so that it can be elected without a look at its log.
+    pub(super) is_eligible: bool,
     /// An ISR change that was requested from the controller and is not resolved yet.
     pub(super) pending: Option<IsrChange>,
     /// The log while the partition has no leader. It is kept here, because heartbeats must not wait for a disk job.
@@ -74,6 +76,7 @@ impl Membership {
             partition_epoch: -1,
             replicas: Vec::new(),
             isr: Vec::new(),
+            is_eligible: false,
             pending: None,
             leaderless_log: None,
         }
@@ -190,6 +193,8 @@ impl Partition {
         state.membership.set_leader(registered.leader, registered.leader_epoch);
         state.membership.replicas.clone_from(&registered.replicas);
         state.membership.isr.clone_from(&registered.isr);
+        state.membership.is_eligible =
+            registered.isr.iter().chain(&registered.elr).any(|id| *id == registration.node_id);
         self.set_role(&mut state, if is_leader { Role::Leader } else { Role::Follower });
         state.membership.leaderless_log = self.describe_if_leaderless(&log, registered);
         let others = registered.replicas.iter().copied().filter(|id| *id != registration.node_id);

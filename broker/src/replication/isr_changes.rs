@@ -164,8 +164,25 @@ pub async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, ep
     request_once(link, partition, data).await;
 }
 
+/// Asks the controller to take a replica that will give up committed records out of the ISR and the ELR.
+pub async fn request_withdrawal(
+    link: &ControllerLink,
+    partition: &Partition,
+    registered: &metadata::Partition,
+) {
+    let data = PartitionData {
+        partition_index: partition.id.partition,
+        leader_epoch: registered.leader_epoch,
+        partition_epoch: registered.partition_epoch,
+        leaves_isr: true,
+        min_leader_epoch: registered.leader_epoch + 1,
+        ..Default::default()
+    };
+    request_once(link, partition, data).await;
+}
+
 /// Sends one change without retries. The metadata shows the result.
-pub async fn request_once(link: &ControllerLink, partition: &Partition, data: PartitionData) {
+async fn request_once(link: &ControllerLink, partition: &Partition, data: PartitionData) {
     let (broker_id, broker_epoch) = link.registration();
     let topic = TopicData { topic_id: partition.id.topic_id, partitions: vec![data], ..Default::default() };
     let request =

@@ -14,7 +14,6 @@ use broker::partition::Partition;
 use broker::replication::local_logs::LocalLogs;
 use broker::replication::peers::{CopyError, Peers};
 use metadata::Image;
-use protocol::messages::alter_partition_request::PartitionData;
 
 /// Shorter than the pause of `Partition::begin_restoring`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,15 +67,7 @@ pub(super) async fn withdraw(
     let registered =
         |image: &Image| image.topics.partition(partition.id.topic_id, partition.id.partition).cloned();
     let before = registered(&logs.metadata.current())?;
-    let data = PartitionData {
-        partition_index: partition.id.partition,
-        leader_epoch: before.leader_epoch,
-        partition_epoch: before.partition_epoch,
-        leaves_isr: true,
-        min_leader_epoch: before.leader_epoch + 1,
-        ..Default::default()
-    };
-    broker::replication::isr_changes::request_once(link, partition, data).await;
+    broker::replication::isr_changes::request_withdrawal(link, partition, &before).await;
     let has_new_epoch =
         |image: &Arc<Image>| registered(image).is_none_or(|it| it.leader_epoch > before.leader_epoch);
     let clock = logs.host.clock();

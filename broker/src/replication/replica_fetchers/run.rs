@@ -23,8 +23,8 @@ use super::fetch::{self, FetchItem, FetchLimits, NoResponse};
 use super::pipeline::Pipeline;
 use super::{Fetcher, FetcherContext, FollowedPartition, references};
 use crate::partition::{FollowError, Replicated};
-use crate::replication::append_marks;
 use crate::replication::stalls::full_disks;
+use crate::replication::{append_marks, isr_changes};
 
 /// The connection to a leader, with its address.
 struct LeaderLink {
@@ -194,6 +194,12 @@ async fn take_over(
         ErrorCode::OffsetMovedToTieredStorage => Box::pin(moved_to_bucket(context, node, followed)).await,
         error => Err(NotFollowed::Refused(error)),
     };
+    if matches!(done, Err(NotFollowed::Local(FollowError::Eligible)))
+        && let Some(registered) =
+            context.metadata.current().topics.partition(partition.id.topic_id, partition.id.partition)
+    {
+        Box::pin(isr_changes::request_withdrawal(&context.link, partition, registered)).await;
+    }
     let (now, is_done) = (context.host.clock().now(), done.is_ok());
     match done {
         Ok(()) => fetcher.succeeded(followed),

@@ -115,3 +115,40 @@ fn a_last_leader_without_its_log_waits_for_the_others_although_one_copy_is_enoug
     let replica = cluster.live_brokers()[&11].replicas.all().remove(0);
     assert_eq!(replica.dir_damage().found.load(std::sync::atomic::Ordering::Relaxed), 1);
 }
+
+#[test]
+fn a_follower_is_not_eligible_when_it_gives_up_committed_records() {
+    // This planted bug stands for any loss that the leader does not notice.
+    let controller = controller::decide::Broken { trusts_unclean: true, ..Default::default() };
+    let layout = Layout { controllers: 1, brokers: 3, ..Layout::default() };
+    let cluster = Cluster::start(0, layout, Broken { controller, ..Default::default() });
+    let client = Client::new(cluster.world.host(), cluster.addresses());
+    cluster.world.run_for(5 * SECOND);
+    let write = async move {
+        requests::create_topic(&client.any(), "t", &[&[11, 12]], &[]).await.unwrap();
+        client.pause(2 * SECOND).await;
+        for offset in 0..RECORDS {
+            assert_eq!(client.produce("t", 0, "v").await, Some((ErrorCode::None, offset)));
+        }
+    };
+    cluster.world.block_on(LIMIT, write).unwrap();
+    cluster.world.run_for(SECOND / 10);
+    cluster.machine(12).pause();
+    cluster.crash(11, CrashKind::Power);
+    cluster.world.run_for(15 * SECOND);
+    cluster.restart(11);
+    cluster.world.run_for(10 * SECOND);
+    let elr =
+        || cluster.committed().unwrap().image.topics.by_name("t").unwrap().partition(0).unwrap().elr.clone();
+    assert_eq!((leader(&cluster), elr()), (Some(11), vec![12]));
+
+    cluster.machine(12).resume();
+    let follower = cluster.live_brokers()[&12].replicas.all().remove(0);
+    let has_cut = (0..100_000).any(|_| {
+        cluster.world.run_for(SECOND / 10_000);
+        follower.offsets().log_end.0 < RECORDS
+    });
+    assert_eq!((has_cut, elr()), (true, vec![]));
+    cluster.world.run_for(10 * SECOND);
+    assert!(matches!(next_offset(&cluster), Some((ErrorCode::None, _))));
+}
