@@ -26,9 +26,10 @@ pub mod tiered;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
+mod watchers;
 pub mod zones;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -36,12 +37,11 @@ use std::time::Duration;
 use broker::{BrokerConfig, ControllerEndpoints};
 use bucket::sim::SimStore;
 use controller::raft::types::{RaftId, Voter};
-use controller::{Active, Committed, Controller, ControllerConfig, Joining, KvKind, Listen, format};
+use controller::{Committed, Controller, ControllerConfig, Joining, KvKind, Listen, format};
 use host::sim::{CrashKind, Node, World};
 use operations::BrokerServer;
 use protocol::config::{self, Configs};
 use protocol::{Str, Uuid};
-use tokio::sync::watch;
 use wire::SecurityProtocol;
 
 use self::zones::Replication;
@@ -149,6 +149,8 @@ struct Running {
     failed: Vec<(i32, String)>,
     controllers: BTreeMap<i32, Arc<Controller>>,
     newest: Option<Committed>,
+    /// The topics that have had a partition without a leader.
+    leaderless: BTreeSet<Uuid>,
     /// The newest (term, node) that a controller claimed.
     active: Option<(i32, i32)>,
     /// Brokers that are configured with another store than the cluster's.
@@ -439,8 +441,11 @@ impl Cluster {
                 Err(error) => return lock().failed.push((id, error.to_string())),
             };
             lock().controllers.insert(id, Arc::clone(&controller));
-            let watching = watch_active(id, controller.active(), log, Arc::clone(&running));
+            let watching = watchers::watch_active(id, controller.active(), log, Arc::clone(&running));
             drop(inner.spawn("watcher", watching));
+            drop(
+                inner.spawn("watcher", watchers::watch_leaders(controller.committed(), Arc::clone(&running))),
+            );
             let why = controller.failed().await;
             lock().failed.push((id, why));
         }));
@@ -569,28 +574,5 @@ impl Cluster {
     pub fn restart(&self, id: i32) {
         self.machine(id).restart();
         self.run(id);
-    }
-}
-
-/// Writes down in which terms a controller was the active one.
-async fn watch_active(
-    id: i32,
-    mut active: watch::Receiver<Active>,
-    log: ActiveLog,
-    running: Arc<Mutex<Running>>,
-) {
-    loop {
-        let now = *active.borrow_and_update();
-        if now.here {
-            let term = now.epoch;
-            log.lock().unwrap_or_else(PoisonError::into_inner).entry(term).or_default().push(id);
-            let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-            if running.active.is_none_or(|(t, _)| t <= term) {
-                running.active = Some((term, id));
-            }
-        }
-        if active.changed().await.is_err() {
-            return;
-        }
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! | promise | checked by |
 //! |---|---|
-//! | Nothing acknowledged is lost, repeated or changed. Nothing deleted or aborted returns. | `history`, `life`, `invariants` |
+//! | Nothing acknowledged is lost, repeated or changed. Nothing deleted or aborted returns. | `history`, `life`, `invariants`, `chaos/flushes.rs` |
 //! | Writes succeed while one node has a lasting fault. | `chaos/lasting.rs` |
 //! | No node reports damage or exits without a cause. | `chaos/ending.rs`, `chaos/faults.rs` |
 //! | A running node reports a partition that stays unwritable. | `chaos/trouble.rs` |
@@ -17,6 +17,7 @@ mod aimed;
 mod clocks;
 mod ending;
 mod faults;
+mod flushes;
 mod lasting;
 mod leftovers;
 mod nodes;
@@ -186,6 +187,9 @@ impl Chaos {
         writers.extend(self.topics.iter().flat_map(life::Topic::start));
         self.let_pass(SECOND);
         let first_tasks = self.tasks();
+        if !self.topics.is_empty() {
+            self.disturb_full_isrs();
+        }
         for _ in 0..FAULTS_OF_A_SEED {
             // A job must stop at the right step, and stay there during the right operation, so it needs many attempts.
             if !self.topics.is_empty() && self.below(4) == 0 {
@@ -270,6 +274,12 @@ impl Chaos {
             "mover between log dirs",
             client().relocate_for_ever(GROUP_TOPIC, GROUP_TOPIC_PARTITIONS),
         ));
+        for topic in self.topics.iter().map(life::Topic::connect) {
+            drop(host.spawn(
+                "mover between log dirs",
+                topic.client.relocate_for_ever(topic.name, life::PARTITIONS_MAX),
+            ));
+        }
         drop(host.spawn("maker of topics", topics::change_for_ever(client())));
         if self.cluster.controllers.len() > 3 {
             let controllers = self.cluster.controllers.iter().map(|(id, _)| *id).collect();

@@ -263,6 +263,16 @@ impl Client {
 
     /// Moves replicas between the log dirs of their brokers now and then.
     pub async fn relocate_for_ever(self, name: &'static str, partitions: i32) {
+        self.relocate_between(name, partitions, |_| ["/data", "/other"].map(Str::from)).await;
+    }
+
+    /// Like `relocate_for_ever`, with the log dirs of each broker.
+    pub async fn relocate_between(
+        self,
+        name: &'static str,
+        partitions: i32,
+        log_dirs: impl Fn(i32) -> [Str; 2],
+    ) {
         while !self.is_stopped() {
             self.pause(Duration::from_millis(500 + self.below(3000))).await;
             let topic = AlterReplicaLogDirTopic {
@@ -270,10 +280,12 @@ impl Client {
                 partitions: vec![self.below(partitions as u64) as i32],
                 ..Default::default()
             };
-            let path = Str::from(if self.below(2) == 0 { "/data" } else { "/other" });
+            let (id, _) = self.brokers[self.below(self.brokers.len() as u64) as usize];
+            let broker = self.node(id).expect("it is a broker");
+            let path = log_dirs(id)[self.below(2) as usize].clone();
             let dir = AlterReplicaLogDir { path, topics: vec![topic], ..Default::default() };
             let request = AlterReplicaLogDirsRequest { dirs: vec![dir], ..Default::default() };
-            let Ok(response) = self.any().call(&request).await else { continue };
+            let Ok(response) = broker.call(&request).await else { continue };
             let all = response.results.iter().flat_map(|topic| &topic.partitions);
             self.promises().relocations += all.filter(|partition| partition.error_code == 0).count();
         }
@@ -454,7 +466,7 @@ impl Client {
         let highest = *promises.high_watermarks.entry((partition, epoch)).or_insert(high_watermark);
         if high_watermark < highest {
             promises.broken.push(format!(
-                "partition {partition}, epoch {epoch}: a reader was told the high watermark {highest}, then {high_watermark}"
+                "partition {partition}, epoch {epoch}: a reader got the high watermark {highest}, then {high_watermark}"
             ));
         }
         promises.high_watermarks.insert((partition, epoch), highest.max(high_watermark));

@@ -19,12 +19,11 @@ pub mod one_controller_per_term;
 pub mod one_leader_per_epoch;
 pub mod tiered_logs;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::partition::{Partition, Role};
 use operations::BrokerServer;
-use protocol::Uuid;
 
 use super::Cluster;
 
@@ -43,8 +42,6 @@ pub struct Witness {
     leaders: one_leader_per_epoch::Leaders,
     high_watermarks: high_watermark::HighWatermarks,
     pub images: committed_metadata::Images,
-    /// The topics that have had a partition without a leader.
-    pub leaderless: BTreeSet<Uuid>,
     /// None without tiered topics.
     pub tiers: Option<tiered_logs::Tiers>,
     /// A sentence for each promise that was seen broken.
@@ -59,12 +56,6 @@ impl Witness {
         found.extend(self.high_watermarks.look(&brokers));
         if let Some(committed) = cluster.committed() {
             found.extend(in_sync::look(&brokers, &committed.image));
-            let leaderless = committed
-                .image
-                .topics
-                .iter()
-                .filter(|it| it.partitions.values().any(|one| !one.has_leader()));
-            self.leaderless.extend(leaderless.map(|topic| topic.id));
         }
         if let Some(tiers) = &mut self.tiers {
             tiers.look(cluster);

@@ -26,7 +26,7 @@ use crate::random::Random;
 const TABLE: &str = "life-table";
 const EVENTS: &str = "life-events";
 pub const TOPICS: [&str; 2] = [TABLE, EVENTS];
-const PARTITIONS_MAX: i32 = 4;
+pub(super) const PARTITIONS_MAX: i32 = 4;
 
 /// What one seed does with the topics.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Mix {
         Mix {
             operations: Operation::ALL.into_iter().flat_map(repeat).collect(),
             late_percent: random.one_of(&[0, 40, 40, 90]),
-            transactional_writers: random.one_of(&[0, 1, 3]),
+            transactional_writers: random.one_of(&[0, 1, 4]),
             is_tiered,
         }
     }
@@ -53,10 +53,10 @@ impl Mix {
 /// One name, which several topics have in turn.
 #[derive(Clone)]
 pub struct Topic {
-    name: &'static str,
+    pub(super) name: &'static str,
     mix: Mix,
     endpoints: Endpoints,
-    client: Client,
+    pub(super) client: Client,
     model: Arc<Mutex<TopicModel>>,
     /// How often each operation has succeeded.
     pub happened: Arc<Mutex<BTreeMap<&'static str, usize>>>,
@@ -85,10 +85,6 @@ impl Topic {
         let mut tasks = vec![
             host.spawn("administrator", self.connect().administer()),
             host.spawn("writer", self.connect().write_keys()),
-            host.spawn(
-                "mover between log dirs",
-                self.connect().client.relocate_for_ever(self.name, PARTITIONS_MAX),
-            ),
         ];
         for number in 0..self.mix.transactional_writers {
             tasks.push(host.spawn("writer", self.connect().write_transactions(number)));

@@ -2,9 +2,10 @@
 
 use host::sim::Firewall;
 use protocol::Uuid;
+use protocol::ids::{Offset, PartitionId};
 
 use super::lasting::BROKER_PORT;
-use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX, TOPIC};
+use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX, SECOND, TOPIC, faults};
 use crate::sim::connections::Endpoints;
 use crate::sim::findings::Findings;
 use crate::sim::{Cluster, Layout, invariants};
@@ -107,6 +108,27 @@ impl Chaos {
         self.cut_power(id)
     }
 
+    /// Sometimes injects a fault that needs an otherwise healthy cluster, which is rare among the random faults.
+    pub(super) fn disturb_full_isrs(&mut self) {
+        match self.below(4) {
+            0 => {
+                let fault = self.kill_leaders_in_turn().then_some(faults::LEADERS_DIED);
+                self.during(fault, |chaos| {
+                    chaos.operate_nodes();
+                    chaos.let_pass(SECOND);
+                });
+            }
+            // The other replicas compact and delete what this one has missed.
+            1 => {
+                self.let_pass(2 * SECOND);
+                self.kill(self.a_broker());
+                self.let_pass(6 * SECOND);
+            }
+            _ => {}
+        }
+        self.heal();
+    }
+
     /// Each leaves records that the next leader lacks, so the logs diverge in several epochs.
     pub(super) fn kill_leaders_in_turn(&mut self) -> bool {
         for _ in 0..2 {
@@ -121,12 +143,26 @@ impl Chaos {
                     Firewall::Reject,
                 );
             }
-            self.let_pass(self.millis(800));
+            let end = self.log_end(leader);
+            self.let_pass_until(|chaos| chaos.log_end(leader) > end);
             self.kill(leader);
-            self.let_pass(self.millis(1000));
             self.bring_back();
+            self.let_pass_until(|chaos| chaos.in_sync_replicas(TOPIC, 0).first() != Some(&leader));
         }
         true
+    }
+
+    /// Waits at most a second, so that the ISR does not shrink.
+    fn let_pass_until(&mut self, is_so: impl Fn(&Chaos) -> bool) {
+        let deadline = self.cluster.world.now() + SECOND;
+        while !is_so(self) && self.cluster.world.now() < deadline {
+            self.let_pass(SECOND / 20);
+        }
+    }
+
+    fn log_end(&self, broker: i32) -> Option<Offset> {
+        let id = PartitionId { topic_id: self.client.promises().topics[TOPIC], partition: 0 };
+        Some(self.cluster.live_brokers().get(&broker)?.replicas.find(id)?.offsets().log_end)
     }
 
     /// Adds a random fault to the aimed one, and usually repairs both.

@@ -9,6 +9,7 @@
 //! | by default | power loss, which drops the page cache, or disk loss |
 //! | `weir.flush.on.acknowledge` | disk loss only; any number of brokers may lose power simultaneously |
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use host::sim::{CrashKind, DiskFaults, Node};
 use operations::BrokerServer;
 
 use super::Chaos;
+use super::flushes::FlushedLogs;
 
 /// Something that may happen.
 struct Fault {
@@ -31,6 +33,8 @@ struct Fault {
 const fn fault(weight: u64, name: &'static str, strike: fn(&mut Chaos) -> bool) -> Fault {
     Fault { weight, name, strike }
 }
+
+pub(super) const LEADERS_DIED: &str = "leaders died in turn, ahead of their successors";
 
 const FAULTS: &[Fault] = &[
     fault(2, "a broker's process died", |chaos| chaos.kill(chaos.a_broker())),
@@ -68,7 +72,7 @@ const FAULTS: &[Fault] = &[
     fault(0, "a broker died within a disk job", Chaos::crash_within_job),
     fault(0, "a broker's disk was full", |chaos| chaos.fill_disk(chaos.a_broker())),
     fault(0, "all brokers died, and one lost power", Chaos::kill_all),
-    fault(0, "leaders died in turn, ahead of their successors", Chaos::kill_leaders_in_turn),
+    fault(0, LEADERS_DIED, Chaos::kill_leaders_in_turn),
     fault(0, "the syncs of all brokers were slow", Chaos::slow_down_syncs),
     fault(0, "the network was slow", Chaos::slow_down_network),
     fault(0, "the clients were cut from a broker", Chaos::cut_clients),
@@ -108,6 +112,8 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 #[derive(Default)]
 pub(super) struct Stopped {
     pub(super) down: Vec<i32>,
+    /// For the machines that have lost power.
+    flushed: BTreeMap<i32, FlushedLogs>,
     paused: Vec<i32>,
     /// Brokers with a log dir that hangs, and until when.
     hung: Vec<(i32, Duration)>,
@@ -397,6 +403,9 @@ impl Chaos {
         }
         self.resume(id);
         self.stopped.leaving.retain(|(leaving, _)| *leaving != id);
+        if kind == CrashKind::Power && !self.stopped.failing.contains(&id) {
+            self.stopped.flushed.insert(id, self.flushed_logs(id));
+        }
         self.cluster.crash(id, kind);
         self.stopped.down.push(id);
         if self.stopped.failing.contains(&id) {
@@ -483,7 +492,13 @@ impl Chaos {
         if !self.stopped.down.is_empty() {
             let at = self.below(self.stopped.down.len() as u64) as usize;
             let id = self.stopped.down.remove(at);
-            self.cluster.restart(id);
+            self.cluster.machine(id).restart();
+            let has_whole_disk = self.stopped.hung.iter().all(|(hung, _)| *hung != id);
+            if let Some(logs) = self.stopped.flushed.remove(&id).filter(|_| has_whole_disk) {
+                self.cluster.machine(id).crash_after_operations(u64::MAX);
+                self.witness.broken.extend(self.check_flushed(id, logs));
+            }
+            self.cluster.run(id);
         } else if let Some(id) = self.stopped.paused.first().copied() {
             self.resume(id);
         } else {

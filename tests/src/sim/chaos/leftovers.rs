@@ -125,7 +125,7 @@ impl Chaos {
 
     /// Call it before segments are damaged, because a repair may set a log aside.
     pub(super) fn check_no_strays(&self) -> Result<(), String> {
-        let leaderless = self.witness.leaderless.clone();
+        let leaderless = self.cluster.running().leaderless.clone();
         self.on_all_disks(move |fs| needless_strays(fs, &leaderless))
             .pop()
             .map_or(Ok(()), |stray| Err(format!("stray logs pile up: {stray}")))

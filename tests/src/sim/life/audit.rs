@@ -7,7 +7,7 @@ use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::{ErrorCode, Uuid};
 
 use super::Topic;
-use super::model::{Contents, Record};
+use super::model::{Contents, Record, UNEXPECTED};
 use crate::sim::tiered::requests::{self, EARLIEST, Read};
 
 /// Open transactions must time out, and followers must learn the high watermark. A lost record stays lost.
@@ -18,10 +18,13 @@ impl Topic {
     /// Returns the first broken promise. The writers must have ended.
     pub async fn audit(self) -> Result<(), String> {
         for _ in 1..ATTEMPTS {
-            if self.audit_once().await.is_ok() {
-                return Ok(());
+            match self.audit_once().await {
+                Err(fault) if !fault.starts_with(UNEXPECTED) => {
+                    self.client.pause(Duration::from_secs(1)).await
+                }
+                // A consumer has already got the wrong record, even if other sizes of fetches hide it.
+                result => return result.map_err(|fault| format!("{fault} ({})", self.name)),
             }
-            self.client.pause(Duration::from_secs(1)).await;
         }
         self.audit_once().await.map_err(|fault| format!("{fault} ({})", self.name))
     }

@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Uuid;
 
+pub(super) const UNEXPECTED: &str = "aborted, or of a deleted topic";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) key: String,
@@ -97,7 +99,7 @@ impl TopicModel {
                 || partition.doubtful.contains(record)
                 || record.value.as_ref().is_some_and(|value| self.committable.contains(value));
             if !is_expected {
-                return Err(format!("aborted, or of a deleted topic: {record:?} at {offset}"));
+                return Err(format!("{UNEXPECTED}: {record:?} at {offset}"));
             }
         }
         Ok(())

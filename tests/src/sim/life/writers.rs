@@ -1,9 +1,10 @@
 //! The producers of a topic. They record each request and its outcome in the model.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::{ErrorCode, Records};
+use protocol::{ErrorCode, Records, Uuid};
 
 use super::Topic;
 use super::model::Record;
@@ -23,23 +24,32 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(4);
 impl Topic {
     /// Sends each batch once.
     pub(super) async fn write_keys(self) {
+        // A leader stays in use until it fails, so that a dead broker does not slow down the other partitions.
+        let mut leaders = BTreeMap::new();
         while !self.client.is_stopped() {
             self.client.pause_up_to(150).await;
             let index = self.some_partition();
-            let Some((leader, id)) = self.client.leader(self.name, index).await else { continue };
+            let found = match leaders.remove(&index) {
+                None => self.client.leader(self.name, index).await,
+                known => known,
+            };
+            let Some((leader, id)) = found else { continue };
             let is_late = self.client.below(100) < self.mix.late_percent;
             let timestamp = self.client.wall_ms() - if is_late { LATENESS_MS } else { 0 };
-            let records: Vec<Record> = (0..=self.client.below(3)).map(|_| self.some_record()).collect();
+            let records: Vec<Record> =
+                (0..=self.client.below(3)).map(|_| self.some_record(id, index)).collect();
             let mut batch = BatchBuilder::new(BatchOptions::default());
             for Record { key, value } in &records {
                 batch.append(timestamp, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
             }
             let request = produce_request((self.name, id), index, Records::from(batch.finish().to_bytes()));
+            self.count_attempt(if is_late { LATE } else { WRITTEN });
             let outcome = leader.call(&request).await.ok().as_ref().and_then(produced);
             let mut model = self.model.lock();
             let partition = model.partition(id, index);
             match outcome {
                 Some((ErrorCode::None, first)) => {
+                    leaders.insert(index, (leader, id));
                     partition.late.extend((first..).take(records.len()).filter(|_| is_late));
                     partition.acknowledged.extend((first..).zip(records));
                     self.count(if is_late { LATE } else { WRITTEN });
@@ -50,10 +60,20 @@ impl Topic {
         }
     }
 
-    /// Some keys are frequent. Others are so rare that their last record is in an old segment.
-    fn some_record(&self) -> Record {
-        let key = self.client.below(2 << self.client.below(7)).to_string();
-        Record { key, value: (self.client.below(5) > 0).then(|| self.unique_value()) }
+    /// A value, or the tombstone of an earlier record.
+    fn some_record(&self, id: Uuid, index: i32) -> Record {
+        let mut model = self.model.lock();
+        let earlier = &model.partition(id, index).acknowledged;
+        match earlier.get(self.client.below(5 * earlier.len() as u64 + 1) as usize) {
+            Some((_, record)) => Record { key: record.key.clone(), value: None },
+            None => Record { key: self.some_key(), value: Some(self.unique_value()) },
+        }
+    }
+
+    /// A key gets values only for some seconds, so that no later value hides a wrong result.
+    fn some_key(&self) -> String {
+        let period = self.client.wall_ms() / (2000 << (2 * self.client.below(3)));
+        format!("{}.{}", period % 1000, self.client.below(4))
     }
 
     fn unique_value(&self) -> String {
@@ -82,12 +102,13 @@ impl Topic {
 
     async fn transact(&self, producer: &mut Producer) -> Result<(), ErrorCode> {
         let id = self.model.lock().id;
-        let index = self.some_partition();
+        // Most transactions meet in the first partition.
+        let index = self.some_partition().min(self.some_partition());
         producer.begin().await?;
         let mut written = Vec::new();
         let mut topic_ids = Vec::new();
         for _ in 0..=self.client.below(4) {
-            let value = format!("{}#{}", self.some_record().key, self.unique_value());
+            let value = format!("{}#{}", self.some_key(), self.unique_value());
             written.extend(producer.send(self.name, &[(index, vec![value])].into()).await?);
             topic_ids.extend(producer.topic_ids());
             self.client.pause_up_to(500).await;

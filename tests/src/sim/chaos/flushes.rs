@@ -1,0 +1,37 @@
+//! What a broker has taken for flushed must be on its disk after a crash. Clients rarely see such a loss, because the
+//! other replicas supply the records.
+
+use std::path::PathBuf;
+
+use storage::{LogCheckpoint, LogDir};
+
+use super::Chaos;
+
+/// The directory and the recovery point of each log.
+pub(super) type FlushedLogs = Vec<(PathBuf, LogCheckpoint)>;
+
+impl Chaos {
+    /// Empty if the machine has already crashed, possibly in the middle of a truncation.
+    pub(super) fn flushed_logs(&self, id: i32) -> FlushedLogs {
+        let running = self.cluster.live_brokers().remove(&id).filter(|_| self.cluster.machine(id).is_up());
+        let replicas = running.into_iter().flat_map(|broker| broker.replicas.all());
+        replicas
+            .map(|it| (it.place().log_dir.join(format!("{}-{}", it.topic, it.id.partition)), it.checkpoint()))
+            .collect()
+    }
+
+    /// The machine must be up, and its broker not started yet.
+    pub(super) fn check_flushed(&self, id: i32, logs: FlushedLogs) -> Option<String> {
+        self.on_disk(id, move |fs| {
+            logs.iter().find_map(|(path, flushed)| {
+                let log = LogDir::summarize(fs, path).ok().filter(|log| log.topic_id == flushed.topic_id)?;
+                (log.end_offset < flushed.recovery_point).then(|| {
+                    format!(
+                        "flushed records are lost: {} on {id} is {log:?} after {flushed:?}",
+                        path.display()
+                    )
+                })
+            })
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! Records the states of a controller that are too brief for the looks of `Witness`.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use controller::{Active, Committed};
+use tokio::sync::watch;
+
+use super::{ActiveLog, Running};
+
+/// Writes down in which terms a controller was the active one.
+pub(super) async fn watch_active(
+    id: i32,
+    mut active: watch::Receiver<Active>,
+    log: ActiveLog,
+    running: Arc<Mutex<Running>>,
+) {
+    loop {
+        let now = *active.borrow_and_update();
+        if now.here {
+            let term = now.epoch;
+            log.lock().unwrap_or_else(PoisonError::into_inner).entry(term).or_default().push(id);
+            let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
+            if running.active.is_none_or(|(t, _)| t <= term) {
+                running.active = Some((term, id));
+            }
+        }
+        if active.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+pub(super) async fn watch_leaders(mut committed: watch::Receiver<Committed>, running: Arc<Mutex<Running>>) {
+    while committed.changed().await.is_ok() {
+        let image = committed.borrow_and_update().image.clone();
+        let leaderless = image.topics.iter().filter(|it| it.partitions.values().any(|one| !one.has_leader()));
+        running
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .leaderless
+            .extend(leaderless.map(|topic| topic.id));
+    }
+}
