@@ -41,8 +41,8 @@ pub struct CleaningLags {
 pub struct Cleanable {
     /// The first offset that has not been cleaned.
     pub first_dirty: Offset,
-    /// The number of leading segments that can be cleaned.
-    segments: usize,
+    /// The offset up to which the log can be cleaned.
+    end: i64,
     pub clean_bytes: u64,
     pub dirty_bytes: u64,
     /// The time by which a record's age exceeds `max.compaction.lag.ms`.
@@ -82,7 +82,7 @@ impl Log {
         let upper = self.last_stable_offset().0;
         let mut found = Cleanable {
             first_dirty: Offset(first_dirty),
-            segments: 0,
+            end: 0,
             clean_bytes: 0,
             dirty_bytes: 0,
             overdue_ms: 0,
@@ -99,7 +99,7 @@ impl Log {
             if end > upper || is_dirty && lags.min_ms > 0 && is_young(segment.max_timestamp(fs)?) {
                 break;
             }
-            found.segments = at + 1;
+            found.end = end;
             if !is_dirty {
                 found.clean_bytes += segment.size_bytes;
                 continue;
@@ -129,10 +129,9 @@ impl Log {
         now_ms: i64,
     ) -> io::Result<Cleaning> {
         self.check_failed()?;
-        // Retention may have deleted segments since `cleanable` ran.
-        let finished = self.segments.len() - 1;
-        let durable = (0..finished).take_while(|at| self.segments[at + 1].base_offset <= self.recovery_point);
-        let count = found.segments.min(durable.count());
+        // Since `cleanable` ran, retention, a truncation or a move to another disk may have changed the segments.
+        let end = found.end.min(self.last_stable_offset().0).min(self.recovery_point);
+        let count = self.segments[1..].partition_point(|next| next.base_offset <= end);
         let source = |at: usize| Source {
             base_offset: self.segments[at].base_offset,
             end: self.segments[at + 1].base_offset,
@@ -153,7 +152,7 @@ impl Log {
             last_kept_end,
             dir: self.dir.clone(),
             sources,
-            first_dirty: found.first_dirty.0,
+            first_dirty: self.cleaned_to.max(self.log_start_offset),
             aborted,
             producers: producers.collect(),
             cuts: self.cuts + self.repairs,

@@ -5,6 +5,8 @@ use std::io;
 use super::*;
 use crate::cleaner::{CleaningRules, CleaningStep};
 
+const NO_LAGS: CleaningLags = CleaningLags { min_ms: 0, max_ms: i64::MAX };
+
 fn keyed(key: &str, tag: u64) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(1, Some(key.as_bytes()), Some(format!("value-{tag}").as_bytes()), &[]);
@@ -25,7 +27,17 @@ pub(super) fn clean_stable(
     config: &LogConfig,
     ignores_delete_horizons: bool,
 ) -> io::Result<u64> {
-    let found = log.cleanable(fs, CleaningLags { min_ms: 0, max_ms: i64::MAX }, 1000)?;
+    let found = log.cleanable(fs, NO_LAGS, 1000)?;
+    clean_found(log, fs, &found, config, ignores_delete_horizons)
+}
+
+fn clean_found(
+    log: &mut Log,
+    fs: &Fs,
+    found: &Cleanable,
+    config: &LogConfig,
+    ignores_delete_horizons: bool,
+) -> io::Result<u64> {
     let rules = CleaningRules {
         record_bytes_max: usize::MAX,
         delete_retention_ms: 0,
@@ -35,7 +47,7 @@ pub(super) fn clean_stable(
         secret: (1, 2),
         ignores_delete_horizons,
     };
-    let mut cleaning = log.begin_cleaning(fs, &found, rules, 1000)?;
+    let mut cleaning = log.begin_cleaning(fs, found, rules, 1000)?;
     loop {
         match cleaning.step(fs, 1000)? {
             CleaningStep::Again => {}
@@ -116,5 +128,35 @@ fn a_tombstone_stays_while_a_replica_is_out_of_sync() {
             let first = log.offset_of_timestamp(fs, 0, usize::MAX).expect("read").expect("a record");
             assert_eq!(first.offset == Offset(0), is_out_of_sync);
         }
+    });
+}
+
+#[test]
+fn an_open_transaction_replaces_no_value_if_segments_disappear_while_the_log_waits_for_the_cleaner() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        let mut open_transaction = BatchBuilder::new(BatchOptions {
+            transactional: true,
+            producer_id: ProducerId(5),
+            producer_epoch: 0,
+            base_sequence: 0,
+            ..BatchOptions::default()
+        });
+        open_transaction.append(1, Some(b"k"), Some(b"uncommitted"), &[]);
+        for key in ["expired", "k"] {
+            append(&mut log, fs, &keyed(key, 0), &config);
+            log.roll(fs).expect("rolled");
+        }
+        log.append_own(fs, open_transaction.finish(), LeaderEpoch(0), 1, &config).expect("appended");
+        log.roll(fs).expect("rolled");
+        log.flush(fs).expect("flushed");
+        log.set_high_watermark(log.log_end_offset());
+        let found = log.cleanable(fs, NO_LAGS, 1000).expect("read");
+
+        log.advance_log_start(fs, Offset(1), Authority::Retention).expect("deleted");
+        clean_found(&mut log, fs, &found, &config, false).expect("cleaned");
+        let first = log.offset_of_timestamp(fs, 0, usize::MAX).expect("read").expect("a record");
+        assert_eq!((first.offset, log.cleaned_to()), (Offset(1), Offset(2)));
     });
 }
