@@ -48,9 +48,6 @@ fn parse(bytes: &[u8]) -> Option<Uuid> {
 /// Writes the file for a log without a topic id. The next flush syncs it before any record counts as durable.
 pub(crate) fn write(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     let path = dir.join(NAME);
-    if fs.exists(&path) {
-        tracing::warn!(file = %path.display(), "partition.metadata is damaged and has no topic id; rewriting it");
-    }
     let file = fs.open(&path, OpenMode::Create)?;
     file.set_len(0)?;
     file.write_all_at(text(topic_id).as_bytes(), 0)

@@ -109,6 +109,10 @@ impl Log {
             return Err(OpenError::OtherTopic { dir: files.dir.clone(), found, expected });
         }
         if let (None, Some(topic_id)) = (found, files.topic_id) {
+            let file = files.dir.join(partition_metadata::NAME);
+            if fs.exists(&file) {
+                tracing::warn!(target: "storage::partition_metadata", file = %file.display(), "partition.metadata is damaged and has no topic id; rewriting it");
+            }
             partition_metadata::mark(fs, &files.dir, topic_id).map_err(fail)?;
         }
         let mut log = Self::open_files(fs, files, config, now_ms).map_err(fail)?;
