@@ -16,6 +16,8 @@ use super::server::{Role, Server, no_wrong_clocks};
 use super::syncs;
 
 pub(crate) const BROKERS: [i32; 3] = [11, 12, 13];
+/// A further broker, which joins with an empty disk, and is later drained and removed.
+pub(crate) const GUEST: i32 = 14;
 pub(crate) const TOPIC: &str = "faults";
 pub(crate) const PARTITIONS: i32 = 4;
 /// The time-out of one command in seconds. The node that it contacts may be cut off.
@@ -23,9 +25,10 @@ const COMMAND_S: &str = "15";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
+    /// With room for `GUEST`.
     Combined,
     Separate,
-    /// Like `Separate`. Each broker has two log dirs on their own disks, if the machine can create disks.
+    /// Like `Separate`. The two log dirs of each broker are on their own disks, if the machine can create disks.
     TwoLogDirs,
 }
 
@@ -35,7 +38,8 @@ type Addresses = BTreeMap<(i32, Role), String>;
 impl Layout {
     fn listeners(self) -> impl Iterator<Item = (i32, Role)> {
         let controllers = if self == Layout::Combined { BROKERS } else { [1, 2, 3] };
-        controllers.map(|id| (id, Role::Controller)).into_iter().chain(BROKERS.map(|id| (id, Role::Broker)))
+        let brokers = BROKERS.into_iter().chain((self == Layout::Combined).then_some(GUEST));
+        controllers.map(|id| (id, Role::Controller)).into_iter().chain(brokers.map(|id| (id, Role::Broker)))
     }
 
     fn addresses(self, has_own_network: bool) -> Addresses {
@@ -50,6 +54,8 @@ impl Layout {
 pub(crate) struct Cluster {
     // In the order in which they go: processes, then what they stand on.
     pub(crate) servers: BTreeMap<i32, Server>,
+    /// `GUEST`, while it is not a member.
+    absent_guest: Option<Server>,
     pub(crate) network: Option<Network>,
     addresses: Addresses,
     /// What the machine lacks, and why; by what cannot be tested for it.
@@ -97,23 +103,22 @@ impl Cluster {
         no_wrong_clocks().into_iter().for_each(|why| drop(lacks.insert("wrong clocks", why)));
         let syncs = syncs::library(dir.path()).map_err(|why| lacks.insert("failing syncs", why)).ok();
         let addresses = layout.addresses(network.is_some());
+        let bucket = dir.path().join("bucket");
+        std::fs::create_dir(&bucket).expect("there is room");
         let servers = ids.iter().map(|id| {
             let disk = disks.next().flatten();
             let data =
                 disk.as_ref().map_or_else(|| dir.path().join(id.to_string()), |d| d.path().to_path_buf());
-            let mut settings = settings(*id, &addresses, &data.join("data"), network.is_some(), further);
             let may_have_two = layout == Layout::TwoLogDirs && disk.is_some() && BROKERS.contains(id);
             let second =
                 may_have_two.then(|| Disk::new(dir.path(), &format!("{id}-second")).expect("as the first"));
-            if let Some(second) = &second {
-                let both =
-                    [data.join("data"), second.path().join("data")].map(|dir| dir.display().to_string());
-                settings.push(format!("log.dirs={}", both.join(",")));
-            }
+            let log_dirs = [data.join("data"), second.as_ref().map_or(&*data, Disk::path).join("other")];
+            let settings = settings(*id, &addresses, (&log_dirs, &bucket), network.is_some(), further);
             let server = Server {
                 id: *id,
                 roles: layout.listeners().filter(|(of, _)| of == id).map(|(_, role)| role).collect(),
                 settings,
+                log_dirs,
                 namespace: network.as_ref().map(|network| network.namespace(*id)),
                 disk,
                 second,
@@ -128,8 +133,9 @@ impl Cluster {
             };
             (*id, server)
         });
-        let servers = servers.collect();
-        let mut cluster = Cluster { servers, network, addresses, lacks, dir };
+        let mut servers: BTreeMap<_, _> = servers.collect();
+        let mut cluster =
+            Cluster { absent_guest: servers.remove(&GUEST), servers, network, addresses, lacks, dir };
         cluster.servers.values_mut().for_each(Server::start);
         cluster
     }
@@ -145,7 +151,39 @@ impl Cluster {
 
     /// Call it inside a runtime.
     pub(crate) fn endpoints(&self) -> Endpoints {
-        Endpoints::new(host::real::host(), BROKERS.map(|id| (id, self.address(id).to_owned())).into())
+        let brokers = self.servers.values().filter(|server| server.roles.contains(&Role::Broker));
+        Endpoints::new(
+            host::real::host(),
+            brokers.map(|it| (it.id, self.address(it.id).to_owned())).collect(),
+        )
+    }
+
+    /// Starts `GUEST` with empty log dirs, if the layout has it.
+    pub(crate) fn add_guest(&mut self) {
+        if let Some(mut guest) = self.absent_guest.take() {
+            guest.erase();
+            guest.start();
+            self.servers.insert(GUEST, guest);
+        }
+    }
+
+    /// Drains, stops and unregisters `GUEST`, if it is a member. Returns its alarms and panics.
+    pub(crate) fn remove_guest(&mut self) -> Vec<String> {
+        let Some(mut guest) = self.servers.remove(&GUEST) else { return Vec::new() };
+        let succeed = |args: &[&str]| {
+            let mut command = Command::new(weir_binary());
+            let output = command
+                .args(args)
+                .args(["-b", &self.bootstrap(), "--timeout", "120s"])
+                .output()
+                .expect("it starts");
+            assert!(output.status.success(), "{args:?}: {output:?}");
+        };
+        succeed(&["broker", "drain", &GUEST.to_string(), "--execute"]);
+        guest.stop();
+        succeed(&["broker", "delete", &GUEST.to_string()]);
+        let guest = self.absent_guest.insert(guest);
+        [guest.false_alarms(), guest.panics()].concat()
     }
 
     /// What `weir ARGS` shows; None if it could not.
@@ -241,12 +279,8 @@ impl Cluster {
 
     /// The segments of a replica, in their order.
     fn segments(&self, broker: i32, partition: i32) -> Vec<PathBuf> {
-        let server = &self.servers[&broker];
-        let without_disk = || self.dir.path().join(broker.to_string());
-        let first = server.disk.as_ref().map_or_else(without_disk, |disk| disk.path().to_path_buf());
-        let second = server.second.as_ref().map(|disk| disk.path().to_path_buf());
-        let dirs = [Some(first), second].into_iter().flatten();
-        let entries = dirs.flat_map(|dir| std::fs::read_dir(dir.join(format!("data/{TOPIC}-{partition}"))));
+        let dirs = self.servers[&broker].log_dirs.iter();
+        let entries = dirs.flat_map(|dir| std::fs::read_dir(dir.join(format!("{TOPIC}-{partition}"))));
         let mut files: Vec<PathBuf> = entries.flatten().flatten().map(|entry| entry.path()).collect();
         files.retain(|file| file.extension().is_some_and(|extension| extension == "log"));
         files.sort();
@@ -257,18 +291,6 @@ impl Cluster {
     pub(crate) fn replica(&self, broker: i32, partition: i32) -> Vec<u8> {
         let files = self.segments(broker, partition);
         files.iter().flat_map(|file| std::fs::read(file).expect("it can be read")).collect()
-    }
-
-    /// Copies what brokers have on their disks of a partition.
-    pub(crate) fn keep_segments(&self, partition: i32, to: &Path) {
-        for broker in BROKERS {
-            let to = to.join(format!("{broker}/{TOPIC}-{partition}"));
-            std::fs::create_dir_all(&to).expect("there is room");
-            for file in self.segments(broker, partition) {
-                let name = file.file_name().expect("a file has a name");
-                std::fs::copy(&file, to.join(name)).expect("there is room");
-            }
-        }
     }
 
     /// The last lines of all nodes.
@@ -282,7 +304,7 @@ impl Cluster {
 fn settings(
     id: i32,
     addresses: &Addresses,
-    data: &Path,
+    (log_dirs, bucket): (&[PathBuf; 2], &Path),
     has_own_network: bool,
     further: &[&str],
 ) -> Vec<String> {
@@ -301,7 +323,9 @@ fn settings(
         format!("listeners={}", listeners.join(",")),
         "controller.listener.names=CONTROLLER".to_owned(),
         format!("controller.quorum.voters={voters}"),
-        format!("log.dirs={}", data.display()),
+        format!("log.dirs={},{}", log_dirs[0].display(), log_dirs[1].display()),
+        "remote.log.storage.system.enable=true".to_owned(),
+        format!("weir.remote.storage.url=file://{}", bucket.display()),
         format!("weir.http.address=127.0.0.1:{http_port}"),
         // What is acknowledged is on the disks of two, commits of groups too.
         "min.insync.replicas=2".to_owned(),

@@ -1,11 +1,12 @@
 //! Runs the operations and the model of the simulation (`tests::sim::life`) against real nodes. It also moves the
 //! replicas and leaders of the topic that the Java client and librdkafka use.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::Task;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Str};
 use tests::random::Random;
 use tests::sim::client::Client;
 use tests::sim::life::{Mix, TOPICS, Topic};
@@ -13,6 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::cluster::{Cluster, PARTITIONS, TOPIC};
 use super::say;
+use super::server::Server;
 
 /// With the default intervals, compaction and retention would hardly run within a life.
 pub(crate) const SETTINGS: &[&str] = &[
@@ -21,6 +23,7 @@ pub(crate) const SETTINGS: &[&str] = &[
     "log.retention.check.interval.ms=2000",
     "log.initial.task.delay.ms=1000",
     "log.segment.delete.delay.ms=1000",
+    "remote.log.manager.task.interval.ms=1000",
 ];
 const ENDED_WITHIN: Duration = Duration::from_secs(180);
 
@@ -38,10 +41,20 @@ impl Life {
         let _context = runtime.enter();
         let endpoints = cluster.endpoints();
         let client = endpoints.connect().client;
-        let mix = Mix::draw(random, false);
+        let is_tiered = random.once_in(2);
+        let mix = Mix::draw(random, is_tiered);
         let topics = TOPICS.map(|name| Topic::new(name, &mix, endpoints.clone(), &client));
         let mut tasks: Vec<_> = topics.iter().flat_map(Topic::start).collect();
         tasks.push(endpoints.host.spawn("mover", move_away_and_back(client.clone())));
+        let paths =
+            |server: &Server| server.log_dirs.each_ref().map(|dir| Str::from(dir.display().to_string()));
+        let log_dirs: BTreeMap<_, _> =
+            cluster.servers.iter().map(|(id, server)| (*id, paths(server))).collect();
+        for name in TOPICS.into_iter().chain([TOPIC]) {
+            let log_dirs = log_dirs.clone();
+            let moves = client.clone().relocate_between(name, PARTITIONS, move |id| log_dirs[&id].clone());
+            tasks.push(endpoints.host.spawn("mover between log dirs", moves));
+        }
         Life { client, topics, tasks, runtime }
     }
 

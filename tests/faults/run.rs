@@ -175,6 +175,9 @@ impl Run {
         let began = Instant::now();
         let is_over = |count: usize| count as u64 >= form.faults || began.elapsed() > form.duration_max;
         while !is_over(past.len()) && self.broken.is_empty() {
+            if !form.is_bounded {
+                self.change_nodes(&mut random);
+            }
             let life = Life::start(&self.cluster, &mut random);
             let end = past.len() + FAULTS_OF_A_LIFE;
             while past.len() < end && !is_over(past.len()) && self.broken.is_empty() {
@@ -184,9 +187,26 @@ impl Run {
             }
             self.await_in_sync("the operations");
             self.broken.extend(life.end().err());
+            self.await_in_sync("the last moves");
+            self.broken.extend(self.cluster.remove_guest());
         }
         self.broken.extend(self.cluster.servers.values().flat_map(Server::false_alarms).take(SHOWN));
         self.end(seed, &past)
+    }
+
+    /// Sometimes replaces a node, and sometimes adds one. All replicas must be in sync.
+    fn change_nodes(&mut self, random: &mut Random) {
+        if random.once_in(3) {
+            let id = random.one_of(&BROKERS);
+            say(&format!("broker {id} is replaced"));
+            let server = self.cluster.servers.get_mut(&id).expect("it is one of ours");
+            server.erase();
+            server.start();
+            self.await_in_sync("the replacement of a node");
+        }
+        if random.once_in(2) {
+            self.cluster.add_guest();
+        }
     }
 
     /// Peace, checks, and what explains a failure.
@@ -386,13 +406,20 @@ impl Run {
         std::fs::create_dir_all(&kept).expect("there is room");
         for server in self.cluster.servers.values() {
             std::fs::copy(&server.log, kept.join(format!("{}.log", server.id))).expect("there is room");
+            let data = kept.join(server.id.to_string());
+            std::fs::create_dir_all(&data).expect("there is room");
+            std::process::Command::new("cp")
+                .arg("-r")
+                .args(&server.log_dirs)
+                .arg(data)
+                .status()
+                .expect("it starts");
         }
         if let Some(Transactions { history, .. }) = &self.transactions {
             std::fs::copy(history, kept.join("transactions")).expect("there is room");
             std::fs::copy(history.with_extension("log"), kept.join("transactions.log"))
                 .expect("there is room");
         }
-        (0..PARTITIONS).for_each(|partition| self.cluster.keep_segments(partition, &kept));
         let said = self.load.said();
         let lines = |of: &dyn Fn(&mut String)| {
             let mut text = String::new();

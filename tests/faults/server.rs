@@ -33,6 +33,7 @@ pub(crate) struct Server {
     pub(crate) roles: Vec<Role>,
     /// `name=value`
     pub(crate) settings: Vec<String>,
+    pub(crate) log_dirs: [PathBuf; 2],
     pub(crate) namespace: Option<PathBuf>,
     /// Power cuts and full disks need one; otherwise the data lies in a directory.
     pub(crate) disk: Option<Disk>,
@@ -123,6 +124,14 @@ impl Server {
             child.wait().expect("it ends");
         }
         self.is_paused = false;
+    }
+
+    /// Kills it and deletes its data, as if its machine were replaced.
+    pub(crate) fn erase(&mut self) {
+        self.kill();
+        for dir in self.log_dirs.iter().filter(|dir| dir.exists()) {
+            std::fs::remove_dir_all(dir).expect("its disk works");
+        }
     }
 
     pub(crate) fn pause(&mut self) {
@@ -230,7 +239,12 @@ impl Server {
 
     /// Its reports of damage. No fault here damages a record.
     pub(crate) fn false_alarms(&self) -> Vec<String> {
-        let alarms = ["found damaged records", "a log with records is gone", "a segment was removed"];
+        let alarms = [
+            "found damaged records",
+            "a log with records is gone",
+            "a segment was removed",
+            "partition.metadata is damaged",
+        ];
         let is_alarm = |line: &&str| alarms.iter().any(|alarm| line.contains(alarm));
         self.said().lines().filter(is_alarm).map(|line| format!("{}: {line}", self.name())).collect()
     }
