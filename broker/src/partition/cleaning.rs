@@ -124,12 +124,13 @@ impl Partition {
                 }
                 Ok(CleaningStep::Done(to)) => {
                     let partition = Arc::clone(self);
-                    let noted = self.run(move |_| {
+                    let noted = self.run_slow(move |fs| {
                         let mut log = partition.log();
-                        log.finish_cleaning(to);
+                        log.finish_cleaning(fs, to)?;
                         partition.state().observe(&mut log);
+                        io::Result::Ok(())
                     });
-                    noted.await.map_err(io::Error::other)?;
+                    noted.await.map_err(io::Error::other)??;
                     return Ok(Cleaned::To(to, stats));
                 }
             }

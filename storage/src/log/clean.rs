@@ -67,9 +67,15 @@ impl Log {
         Offset(self.cleaned_to)
     }
 
-    /// Records the end offset of a completed cleaning.
-    pub fn finish_cleaning(&mut self, to: Offset) {
+    /// Records the end offset of a completed cleaning. Its swaps become durable first: otherwise a power failure could
+    /// bring back old values that count as cleaned, and outlive their tombstones.
+    ///
+    /// # Errors
+    /// When the sync fails. The log is then offline.
+    pub fn finish_cleaning(&mut self, fs: &Fs, to: Offset) -> io::Result<()> {
+        self.guarded(|log| fs.sync_dir(&log.dir))?;
         self.cleaned_to = to.0.min(self.log_end_offset);
+        Ok(())
     }
 
     /// Finds the segments that can be cleaned.

@@ -205,7 +205,7 @@ impl Life<'_> {
                 }
             }
             CleaningStep::Done(to) => {
-                self.log.finish_cleaning(to);
+                self.log.finish_cleaning(self.fs, to)?;
                 let mut history = self.history.lock();
                 (history.cleaned_to, history.cleanings) = (to.0, history.cleanings + 1);
                 return Ok(());

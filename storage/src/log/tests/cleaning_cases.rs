@@ -53,7 +53,7 @@ fn clean_found(
             CleaningStep::Again => {}
             CleaningStep::Cleaned(segment) => assert!(log.take_cleaned(fs, &segment)?),
             CleaningStep::Done(to) => {
-                log.finish_cleaning(to);
+                log.finish_cleaning(fs, to)?;
                 return Ok(cleaning.stats().unkeyed_records);
             }
         }
@@ -159,4 +159,31 @@ fn an_open_transaction_replaces_no_value_if_segments_disappear_while_the_log_wai
         let first = log.offset_of_timestamp(fs, 0, usize::MAX).expect("read").expect("a record");
         assert_eq!((first.offset, log.cleaned_to()), (Offset(1), Offset(2)));
     });
+}
+
+#[test]
+fn a_power_failure_does_not_undo_a_finished_cleaning() {
+    for seed in 0..10 {
+        let world = World::new(seed);
+        let node = world.node("a");
+        let run = |job: fn(&Fs)| {
+            let disk = node.host().disk(Path::new("/d"));
+            world.block_on(Duration::from_secs(60), async move { disk.run(job).await }).unwrap().unwrap();
+        };
+        run(|fs| {
+            let config = small_segments();
+            let mut log = open(fs, false, &config);
+            fs.sync_dir(Path::new("/")).expect("synced");
+            (0..2).for_each(|tag| _ = append(&mut log, fs, &keyed("k", tag), &config));
+            log.roll(fs).expect("rolled");
+            clean(&mut log, fs, &config).expect("cleaned");
+        });
+        node.crash(host::sim::CrashKind::Power);
+        node.restart();
+        run(|fs| {
+            let first =
+                open(fs, false, &small_segments()).offset_of_timestamp(fs, 0, usize::MAX).expect("read");
+            assert_eq!(first.map(|first| first.offset), Some(Offset(1)));
+        });
+    }
 }
