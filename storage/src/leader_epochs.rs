@@ -25,7 +25,7 @@ use protocol::batch::BatchHeader;
 use crate::checkpoint;
 use crate::segment::Segment;
 
-const FILE_NAME: &str = "leader-epoch-checkpoint";
+pub(crate) const FILE_NAME: &str = "leader-epoch-checkpoint";
 
 #[derive(Debug)]
 pub(crate) struct LeaderEpochs {

@@ -72,7 +72,9 @@ impl LogFiles {
     /// When reading fails.
     pub fn have_lost_topic_id(&self, fs: &Fs) -> io::Result<bool> {
         let may_have = !self.clean && self.recovery_point == 0 && fs.is_dir(&self.dir);
+        // The checkpoint of the recovery point is written later than the leader epochs of the first flush.
         if !may_have
+            || fs.exists(&self.dir.join(crate::leader_epochs::FILE_NAME))
             || partition_metadata::read(fs, &self.dir)?.is_some()
             || partition_metadata::read_mark(fs, &self.dir)?.is_some()
         {

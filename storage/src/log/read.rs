@@ -133,7 +133,8 @@ impl Log {
             true
         })?;
         // If even the first header is unreadable, the reader must get it and fail.
-        if whole_until > begin {
+        // A damaged index entry is no batch boundary.
+        if whole_until > from || from > begin && self.segments[at].batch_at(fs, from)?.is_some() {
             region.length = whole_until - begin;
         }
         Ok(slice)

@@ -137,8 +137,12 @@ impl Log {
         if !self.segments[at..].iter().any(|segment| segment.txn_index.reaches(from.0)) {
             return Ok(Vec::new());
         }
-        let segment_end = self.end_of_segment(at);
-        let to = self.segments[at].offset_index.offset_after(fs, region.position + region.length)?;
-        self.aborted_transactions(fs, from, Offset(to.unwrap_or(segment_end)))
+        let end = region.position + region.length;
+        let to = match self.segments[at].offset_index.offset_after(fs, end)? {
+            // A damaged entry would shorten the list.
+            Some(offset) if self.segments[at].anchor(fs, offset)?.position >= end => offset,
+            _ => self.end_of_segment(at),
+        };
+        self.aborted_transactions(fs, from, Offset(to))
     }
 }

@@ -4,9 +4,8 @@ use std::io;
 use std::path::Path;
 
 use host::{Fs, OpenMode};
-use protocol::batch::BatchHeader;
 
-use super::{Segment, copy_bytes, keep_modified, later};
+use super::{Segment, copy_bytes, keep_modified};
 use crate::damage::Damage;
 
 /// What takes the place of a damaged range.
@@ -96,17 +95,5 @@ impl Segment {
         }
         self.mark_dirty();
         self.sync(fs)
-    }
-
-    /// Includes the timestamps of repaired batches, which were unknown if the segment was loaded with the damage.
-    pub(crate) fn note_repaired(
-        &mut self,
-        fs: &Fs,
-        headers: impl Iterator<Item = BatchHeader>,
-    ) -> io::Result<()> {
-        self.timestamps_known = false;
-        self.load_timestamps(fs)?;
-        self.max_timestamp = headers.fold(self.max_timestamp, |max, header| later(max, &header));
-        Ok(())
     }
 }

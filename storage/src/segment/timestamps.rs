@@ -7,6 +7,7 @@ use std::io;
 use std::ops::Range;
 
 use host::Fs;
+use protocol::batch::BatchHeader;
 
 use super::{Found, REBUILT_INTERVAL_BYTES, Segment, later};
 use crate::checker::{Cursor, Step};
@@ -44,6 +45,24 @@ impl Segment {
         }
         (self.max_timestamp, self.first_timestamp, self.timestamps_known) = (max, first, true);
         Ok(())
+    }
+
+    /// Includes the timestamps of repaired batches. An index that was built while they were damaged may skip them.
+    pub(crate) fn note_repaired(
+        &mut self,
+        fs: &Fs,
+        headers: impl Iterator<Item = BatchHeader>,
+    ) -> io::Result<()> {
+        self.time_index.check(fs)?;
+        for header in headers {
+            let entry = self.time_index.lookup(fs, header.max_timestamp)?;
+            if entry.is_some_and(|(_, offset)| offset > header.last_offset().0) {
+                self.rebuild_time_index(fs)?;
+                break;
+            }
+        }
+        self.timestamps_known = false;
+        self.load_timestamps(fs)
     }
 
     /// An offset below which all records have smaller timestamps than `timestamp`.

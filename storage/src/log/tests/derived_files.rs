@@ -1,7 +1,8 @@
 //! Changes each bit of the files that are derived from the batches. No result may change.
 
-use super::damaged_batches::{config, files_of, reopen, scrub, write_log};
+use super::damaged_batches::{change, config, files_of, reopen, scrub, write_log};
 use super::damaged_transactions::{aborted, write_transactions};
+use super::repairs::{apply, patch};
 use super::*;
 
 fn with_each_bit_flipped(fs: &Fs, path: &Path, mut check: impl FnMut(usize)) {
@@ -85,5 +86,62 @@ fn damaged_leader_epochs_do_not_return_when_their_checksum_is_lost_later() {
         let checksum = fs.list(dir).expect("listed").into_iter().find(|name| name.ends_with(".crc"));
         fs.remove_file(&dir.join(checksum.expect("it exists"))).expect("removed");
         assert_eq!(reopen(fs, "t-0", false).leader_epochs(), rebuilt);
+    });
+}
+
+#[test]
+fn a_damaged_offset_index_neither_hides_an_abort_nor_cuts_off_the_first_batch() {
+    on_disk(|fs| {
+        super::lost_files::write_aborts(fs, "a-0");
+        with_each_bit_flipped(fs, Path::new("/d/a-0/00000000000000000000.index"), |bit| {
+            let files = LogFiles { recovery_point: 60, ..files_of("a-0", true) };
+            let mut log = Log::open(fs, &files, &config(), 0).expect("it opens");
+            for from in (0..21).step_by(3).map(Offset) {
+                let limits = ReadLimits { upper: Offset(60), bytes_max: 100, at_least_one: true };
+                let Ok(Read::Local(slice)) = log.read(fs, from, limits) else { panic!("bit {bit}") };
+                let listed = log.aborted_in_slice(fs, from, &slice).expect("read");
+                assert_eq!(listed.first().map(|first| first.first_offset), Some(from.0), "bit {bit}");
+                let region = log.without_partial_batch(fs, slice).expect("read").region.expect("records");
+                let (_, first) = log.first_batch_from(fs, from).expect("read").expect("a batch");
+                assert!(region.length >= first.header.size_bytes() as u64, "bit {bit}");
+            }
+        });
+    });
+}
+
+#[test]
+fn a_time_index_that_was_built_beside_damage_finds_the_repaired_batch() {
+    on_disk(|fs| {
+        let open_log = |name, recovery_point| {
+            let files = LogFiles { recovery_point, ..files_of(name, false) };
+            let mut log = Log::open(fs, &files, &config(), 0).expect("it opens");
+            log.set_high_watermark(log.log_end_offset());
+            log
+        };
+        for name in ["a-0", "b-0"] {
+            let mut log = open_log(name, 0);
+            for timestamp in [50_000].into_iter().chain(1000..1009) {
+                append(&mut log, fs, &batch(100, 2, timestamp), &config());
+            }
+            log.flush(fs).expect("flushed");
+        }
+        change(fs, "a-0", (0, 70, 1), |byte| byte ^ 1);
+        let [mut log, source] = ["a-0", "b-0"].map(|name| open_log(name, 20));
+        assert_eq!(scrub(fs, &mut log), [(0, 2)]);
+        let patch = patch(fs, &mut log, &mut [source], false);
+        assert!(apply(fs, &mut log, patch).expect("written"));
+        let found = log.offset_of_timestamp(fs, 50_000, usize::MAX).expect("read");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
+    });
+}
+
+#[test]
+fn a_flushed_log_with_an_empty_partition_metadata_is_kept_before_its_first_checkpoint() {
+    on_disk(|fs| {
+        write_log(fs, "t-0");
+        fs.atomic_write(Path::new("/d/t-0/partition.metadata"), b"").expect("written");
+        assert!(
+            !LogFiles { recovery_point: 0, ..files_of("t-0", false) }.have_lost_topic_id(fs).expect("read")
+        );
     });
 }

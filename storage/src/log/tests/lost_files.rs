@@ -211,7 +211,7 @@ fn a_wrong_offset_in_the_output_of_an_interrupted_compaction_deletes_no_other_se
 }
 
 /// Twenty aborted transactions of two records each, in several segments.
-fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
+pub(super) fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
     write_transactions(fs, name, |_| false)
 }
 
