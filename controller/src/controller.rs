@@ -209,7 +209,6 @@ impl Controller {
             stranded_brokers: Mutex::default(),
             wake_fencing: Notify::new(),
             timed_out_heartbeats: AtomicU64::new(0),
-            config_error: watch::Sender::new(None),
             tokens: TokenSettings::of(&config.properties),
             client_quotas: mutation_quotas::quotas(&config.properties),
             local_configs: security.local_configs(),
@@ -296,11 +295,11 @@ impl Controller {
 
     /// Waits for a fatal error, such as a disk failure or an invalid configuration, and returns its message.
     pub async fn failed(&self) -> String {
-        let mut config_error = self.node.config_error.subscribe();
+        let mut fatal_error = self.node.service.fatal_error.subscribe();
         // Cancellation is safe: both only watch.
         tokio::select! {
             biased;
-            Ok(why) = config_error.wait_for(Option::is_some) => why.clone().unwrap_or_default(),
+            Ok(why) = fatal_error.wait_for(Option::is_some) => why.clone().unwrap_or_default(),
             why = self.raft_failed() => why,
         }
     }

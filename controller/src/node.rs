@@ -63,8 +63,6 @@ pub struct Node {
     pub wake_fencing: Notify,
     /// The number of times that this node fenced a broker for missing heartbeats.
     pub timed_out_heartbeats: AtomicU64,
-    /// A fatal error, set when the configuration does not match the actual quorum.
-    pub config_error: watch::Sender<Option<String>>,
     pub(crate) tokens: TokenSettings,
     pub(crate) client_quotas: ClientQuotas,
     pub(crate) local_configs: security::LocalConfigs,

@@ -89,7 +89,7 @@ pub(crate) async fn check_controllers(node: Arc<Node>) {
             }
         }
         if let Some(why) = seen.verdict.take() {
-            node.config_error.send_replace(Some(why));
+            node.service.fatal_error.send_replace(Some(why));
             return;
         }
         node.host.clock().sleep(backoff.next_wait()).await;

@@ -402,7 +402,7 @@ pub(crate) async fn tend(node: Arc<Node>) {
         let metrics = node.metrics();
         node.addresses.follow(metrics.membership_config.membership());
         if let Some(why) = quorum_check::voters_differ(&node, &metrics) {
-            node.config_error.send_replace(Some(why));
+            node.service.fatal_error.send_replace(Some(why));
             return;
         }
         takeover::consider(&node, &metrics).await;
@@ -419,7 +419,7 @@ pub(crate) async fn tend(node: Arc<Node>) {
             if let Some(why) =
                 refused.as_mut().and_then(|refused| refused.warn_once(&node, &metrics, clock.now()))
             {
-                node.config_error.send_replace(Some(why));
+                node.service.fatal_error.send_replace(Some(why));
                 return;
             }
             continue;

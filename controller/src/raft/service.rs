@@ -11,14 +11,20 @@ use host::{Clock, Host, Instant, Mutex};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Infallible;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
 use protocol::{ClusterId, Uuid, bounds};
+use tokio::sync::watch;
 
 use super::rpc::{self, Header, Request, Response, SnapshotPart};
 use super::state_machine::Checkpoint;
 use super::timing::Timing;
 use super::types::{Raft, RaftId, Snapshot, TypeConfig, Vote, Voter};
 use crate::writer::is_cut_off;
+
+const DIVERGED: &str = "the active controller lacks metadata that this controller has committed; probably a voter was restored \
+    from an older copy. See \"A controller from an older copy\" in docs/operating/disasters.md";
 
 /// Handles requests from other voters.
 #[derive(Clone)]
@@ -33,6 +39,8 @@ pub struct Service {
     /// The time of the last message from a leader.
     heard_at: Arc<Mutex<Option<Instant>>>,
     incoming: Arc<Mutex<Incoming>>,
+    /// Stops the controller, because its configuration or its log does not match the quorum.
+    pub(crate) fatal_error: watch::Sender<Option<String>>,
 }
 
 /// A partly received snapshot and its sender. Parts from different leaders must not be mixed.
@@ -57,6 +65,7 @@ impl Service {
             timing,
             heard_at: Arc::default(),
             incoming: Arc::default(),
+            fatal_error: watch::Sender::new(None),
         }
     }
 
@@ -115,6 +124,10 @@ impl Service {
                 tracing::debug!(%from, initialized, "received an identity request from another controller");
                 Response::Hello { id: self.id, life: self.life, initialized }
             }
+            Request::Append(append) if self.contradicts_applied(&append) => {
+                self.fatal_error.send_replace(Some(DIVERGED.to_owned()));
+                Response::Refused(DIVERGED.to_owned())
+            }
             Request::Append(append) => {
                 let handling = self.timing.handle(append.vote);
                 let response = self.raft.append_entries(append).await?;
@@ -134,6 +147,17 @@ impl Service {
             }
             Request::Observe { .. } => unreachable!("it is handled above"),
         })
+    }
+
+    /// Whether the current leader has other entries in place of applied ones. openraft would continue after them.
+    fn contradicts_applied(&self, append: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let metrics = self.raft.metrics();
+        let own = metrics.borrow_watched();
+        let mut sent = append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
+        append.vote.leader_id.term >= own.current_term
+            && own
+                .last_applied
+                .is_some_and(|applied| sent.any(|id| id.index <= applied.index && id > applied))
     }
 
     /// Whether a candidate would replace a leader that works. That leader may be this node.

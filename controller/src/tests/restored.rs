@@ -175,3 +175,28 @@ fn sim_a_member_of_a_dynamic_quorum_replaces_its_lost_store_and_keeps_its_role()
         cluster.create_topics(&world, 2);
     }
 }
+
+#[test]
+fn a_voter_stops_and_keeps_its_metadata_if_a_restored_one_has_elected_a_controller_without_it() {
+    let world = World::new(1);
+    let cluster = Cluster::new(&world, 3);
+    cluster.start_all(&world);
+    cluster.create_topics(&world, 2);
+    let active = cluster.wait_active(&world, LIMIT);
+    let [restored, absent] = [1, 2].map(|step| (active + step) % 3);
+    let copy = back_up(&world, &cluster, restored);
+    cluster.crash(absent, CrashKind::Process);
+    cluster.create_topics(&world, 10);
+    world.run_for(Duration::from_secs(3));
+    cluster.crash(active, CrashKind::Process);
+    restore(&world, &cluster, restored, copy);
+    for returning in [absent, active] {
+        cluster.node(returning).restart();
+        cluster.start(&world, returning);
+        world.run_for(Duration::from_secs(10));
+    }
+    let controller = cluster.controller(active).unwrap();
+    assert!(controller.committed().borrow().image.topics.iter().count() >= 11);
+    let why = world.block_on(LIMIT, async move { controller.failed().await }).unwrap();
+    assert!(why.starts_with("the active controller lacks metadata"), "{why}");
+}

@@ -322,7 +322,7 @@ fn sim_one_misconfigured_controller_stops_no_other() {
     assert!(cluster.failed(&world, 2).contains("cluster"));
     // They query it several times and keep waiting for a controller with their cluster id.
     world.run_for(Duration::from_secs(20));
-    let fatal_error = |n: usize| cluster.controller(n).unwrap().node.config_error.borrow().clone();
+    let fatal_error = |n: usize| cluster.controller(n).unwrap().node.service.fatal_error.borrow().clone();
     assert_eq!([fatal_error(0), fatal_error(1)], [None, None]);
     cluster.crash(2, CrashKind::Process);
     cluster.wipe(&world, 2);
@@ -346,7 +346,7 @@ fn sim_a_restarted_voter_does_not_exit_if_a_wrong_node_has_a_peers_address() {
     cluster.crash(0, CrashKind::Process);
     cluster.start(&world, 0);
     world.run_for(Duration::from_secs(20));
-    assert_eq!(*cluster.controller(0).unwrap().node.config_error.borrow(), None);
+    assert_eq!(*cluster.controller(0).unwrap().node.service.fatal_error.borrow(), None);
     cluster.create_topics(&world, 1);
 }
 
