@@ -239,19 +239,20 @@ impl Cluster {
     }
 
     /// The replicas that are out of sync. It queries every broker, because one that was cut off may have stale metadata.
-    pub(crate) fn lacking(&self) -> Vec<String> {
-        let mut lacking = Vec::new();
+    pub(crate) fn lacking(&self) -> Result<BTreeMap<String, Json>, String> {
+        let mut lacking = BTreeMap::new();
         for (broker, bootstrap) in BROKERS.map(|id| (id, self.address(id))) {
             let Some(Json::Array(rows)) = self.weir_at(bootstrap, &["topic", "describe"]) else {
-                lacking.push(format!("broker {broker} describes nothing"));
-                continue;
+                return Err(format!("broker {broker} describes nothing"));
             };
             let size = |row: &Json, what: &str| row[what].as_array().map_or(0, Vec::len);
             let is_whole = |row: &Json| row["leader"].is_i64() && size(row, "isr") == size(row, "replicas");
             let torn = rows.iter().filter(|row| !is_whole(row));
-            lacking.extend(torn.map(|row| format!("broker {broker} knows {row}")));
+            lacking.extend(
+                torn.map(|row| (format!("{}-{} on {broker}", row["topic"], row["partition"]), row.clone())),
+            );
         }
-        lacking
+        Ok(lacking)
     }
 
     /// Nodes that have ended although nothing was done to them that they may end for.

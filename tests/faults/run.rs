@@ -302,11 +302,15 @@ impl Run {
             .ok()
     }
 
+    /// Each partition must be in sync at some time. New moves keep starting, so these times can differ.
     fn await_in_sync(&mut self, after: &str) {
+        let mut never_in_sync = None;
         let in_sync = Wait::up_to(IN_SYNC_WITHIN).every_ms(100).try_until(|| {
             self.cluster.servers.values_mut().for_each(Server::revive);
-            let lacking = self.cluster.lacking();
-            ensure(lacking.is_empty(), lacking.join("\n"))
+            let lacking = self.cluster.lacking()?;
+            let left = never_in_sync.get_or_insert_with(|| lacking.clone());
+            left.retain(|partition, _| lacking.contains_key(partition));
+            ensure(left.is_empty(), format!("{left:?}"))
         });
         match in_sync {
             Ok(()) => self.cluster.is_whole(),

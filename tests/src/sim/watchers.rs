@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use controller::{Active, Committed};
+use metadata::Image;
 use tokio::sync::watch;
 
 use super::{ActiveLog, Running};
@@ -31,13 +32,27 @@ pub(super) async fn watch_active(
 }
 
 pub(super) async fn watch_leaders(mut committed: watch::Receiver<Committed>, running: Arc<Mutex<Running>>) {
+    let mut before = Image::default();
     while committed.changed().await.is_ok() {
         let image = committed.borrow_and_update().image.clone();
+        log_changes(&std::mem::replace(&mut before, image.clone()), &image);
         let leaderless = image.topics.iter().filter(|it| it.partitions.values().any(|one| !one.has_leader()));
         running
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .leaderless
             .extend(leaderless.map(|topic| topic.id));
+    }
+}
+
+/// Shows the history of the partitions with `RUST_LOG=tests=debug`.
+fn log_changes(before: &Image, image: &Image) {
+    for topic in image.topics.iter().filter(|_| tracing::enabled!(tracing::Level::DEBUG)) {
+        for (index, partition) in topic.partitions.iter() {
+            let metadata::Partition { partition_epoch, leader, replicas, isr, elr, .. } = &**partition;
+            if before.topics.partition(topic.id, *index) != Some(partition) {
+                tracing::debug!(partition_epoch, leader, ?replicas, ?isr, ?elr, "{}-{index}", topic.name);
+            }
+        }
     }
 }

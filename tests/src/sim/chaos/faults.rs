@@ -406,6 +406,7 @@ impl Chaos {
         if kind == CrashKind::Power && !self.stopped.failing.contains(&id) {
             self.stopped.flushed.insert(id, self.flushed_logs(id));
         }
+        tracing::debug!("{id} stops: {kind:?}");
         self.cluster.crash(id, kind);
         self.stopped.down.push(id);
         if self.stopped.failing.contains(&id) {
