@@ -191,8 +191,11 @@ impl Patch {
                     || piece.batches.is_empty() && (lowest..start).contains(&base)
                     || base > piece.end_offset && believes_gap(base);
                 let own = self.own.as_ref().map(|own| &own.header);
-                let is_valid =
-                    header.last_offset_delta >= 0 && self.epochs.accepts(header, range.committed_end, own);
+                let continues = !piece.batches.is_empty()
+                    && next <= range.committed_end
+                    && self.epochs.fits(header.leader_epoch.0);
+                let is_valid = header.last_offset_delta >= 0
+                    && (continues || self.epochs.accepts(header, range.committed_end, own));
                 let has_all_records = header.record_count > header.last_offset_delta;
                 let is_wanted = base < end && next <= missing.end && (allows_gaps || has_all_records);
                 if !is_next || !is_valid || !is_wanted || batch.check_crc().is_err() {

@@ -4,6 +4,7 @@
 //! | the batch is | its epoch is |
 //! |---|---|
 //! | another copy | the listed one, or that of the next batch. Epoch and offset identify the history before them |
+//! | a committed copy that follows an accepted one | any that fits. A list that was rebuilt lacks the epochs of damaged batches |
 //! | another copy of a batch whose records are intact here | also the one in the own header, or any that fits if it is committed |
 //! | intact here, and no source has a copy | the one in the own header if it fits; else the listed one if a neighbour has it |
 //!
@@ -25,7 +26,7 @@ pub(crate) struct KnownEpochs {
 }
 
 impl KnownEpochs {
-    fn fits(&self, epoch: i32) -> bool {
+    pub(super) fn fits(&self, epoch: i32) -> bool {
         (self.previous.unwrap_or(0)..=self.next.unwrap_or(i32::MAX)).contains(&epoch)
     }
 

@@ -358,13 +358,16 @@ fn remove_named(fs: &Fs, part: &str) {
 }
 
 #[test]
-fn a_loss_is_found_without_the_leader_epochs() {
-    for (number, lost) in [(0, 0..32), (48, 96..END)] {
+fn a_loss_is_found_and_repaired_without_the_leader_epochs() {
+    for (number, lost) in [(0, 0..32), (16, 32..64), (48, 96..END)] {
         on_disk(move |fs| {
-            write_log(fs, "a-0");
+            ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
             remove(fs, "a-0", number, true);
             remove_named(fs, "leader-epoch");
-            assert_eq!(damaged(&open_with(fs, &committed("a-0"))), Some(lost));
+            let [mut log, mut source] = ["a-0", "b-0"].map(|name| open_with(fs, &committed(name)));
+            assert_eq!(damaged(&log), Some(lost));
+            repair(fs, &mut log, &mut source);
+            assert_eq!(log.leader_epochs().last(), source.leader_epochs().last());
         });
     }
 }
