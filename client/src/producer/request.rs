@@ -57,7 +57,9 @@ impl Request {
             partitions.push(PartitionProduceData::new(index, &batch));
             sent.push((id, attempt.id, batch, (topic, index)));
         }
-        let timeout = shared.cluster.options().node.request_timeout;
+        // A leader that is cut off holds a request for this long, so a long limit must leave time for a retry.
+        let timeout =
+            shared.cluster.options().node.request_timeout.min(protocol::bounds::CLIENT_REQUEST_TIMEOUT);
         let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         let mut request = ProduceRequest::new(shared.options.acks as i16, timeout_ms, topics.into_values());
         request.transactional_id = transactional_id;

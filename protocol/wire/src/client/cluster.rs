@@ -224,41 +224,36 @@ impl Cluster {
     ) -> Result<R::Response, ClusterError> {
         let mut retry = self.retry();
         let mut untried = self.nodes();
+        let (mut at, mut session) = self.connect_to_any(&mut untried, &mut retry, None).await?;
         loop {
-            let session = self.connect_to_any(&mut untried, &mut retry).await?;
-            let error = match session.call(request).await {
-                Err(error) if is_repeatable && error.is_retriable() => error.into(),
-                result => return Ok(result?),
-            };
-            if untried.is_empty() {
-                if !retry.wait(&error).await {
-                    return Err(error);
+            match session.call(request).await {
+                Err(error) if is_repeatable && error.is_retriable() => {
+                    untried.remove(at);
+                    (at, session) = self.connect_to_any(&mut untried, &mut retry, Some(error)).await?;
                 }
-                untried = self.nodes();
+                result => return Ok(result?),
             }
         }
     }
 
-    /// Connects to one of the `untried` nodes, and removes it from them. If none connects, it tries all nodes again
-    /// until the deadline.
+    /// Connects to one of the `untried` nodes. If none connects, it tries all nodes again until the deadline.
     fn connect_to_any<'a>(
         &'a self,
         untried: &'a mut Vec<Node>,
         retry: &'a mut Retry<'_>,
-    ) -> BoxFuture<'a, Result<Session, ClusterError>> {
+        last_error: Option<CallError>,
+    ) -> BoxFuture<'a, Result<(usize, Session), ClusterError>> {
         Box::pin(async move {
             let (clock, options) = (self.clock(), self.options());
-            let mut connected = any_broker::connect(clock, options, untried).await;
+            let mut connected = any_broker::connect(clock, options, untried, last_error).await;
             while let Err(error) = &connected
                 && retry.wait(error).await
             {
                 *untried = self.nodes();
-                let attempt = any_broker::connect(clock, options, untried);
+                let attempt = any_broker::connect(clock, options, untried, None);
                 connected = clock.timeout_at(retry.deadline, attempt).await.unwrap_or(connected);
             }
-            let (at, session) = connected?;
-            untried.remove(at);
-            Ok(session)
+            connected
         })
     }
 

@@ -214,11 +214,12 @@ impl ClientSecurity {
 /// Describes a handshake error and how to fix it.
 pub(crate) fn describe_tls_error(error: &rustls::Error) -> String {
     use rustls::CertificateError::{
-        Expired, ExpiredContext, NotValidForName, NotValidForNameContext, Other, UnknownIssuer,
+        BadSignature, Expired, ExpiredContext, NotValidForName, NotValidForNameContext, Other, UnknownIssuer,
     };
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     match error {
-        InvalidCertificate(UnknownIssuer) => {
+        // Another CA with the same name gives a bad signature.
+        InvalidCertificate(UnknownIssuer | BadSignature) => {
             "the server's certificate is not signed by a trusted CA; check ssl.truststore.location".to_owned()
         }
         InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {

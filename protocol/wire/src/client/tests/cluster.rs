@@ -316,3 +316,18 @@ fn silent_brokers_delay_a_call_only_briefly_and_never_beyond_its_limit() {
         assert_eq!((result, (world.now() - began).as_secs()), (Ok(succeeds), seconds));
     }
 }
+
+#[test]
+fn a_silent_address_does_not_hide_the_error_of_a_broker_that_responds() {
+    let world = World::new(7);
+    start(&world, &Arc::default());
+    world.partition(world.driver(), &world.node("silent"));
+    let mut options = ClusterOptions::default();
+    options.node.connection.response_bytes_max = 1;
+    let cluster = Cluster::new(&world.host(), ["b1:9092", "silent:9092"].map(str::to_owned), options);
+    let error = world
+        .block_on(Duration::from_secs(600), async move { cluster.refresh(None).await })
+        .unwrap()
+        .unwrap_err();
+    assert!(error.to_string().contains("exceeds the limit"), "{error}");
+}
