@@ -126,6 +126,8 @@ pub(super) struct Stopped {
     /// A controller has lost its disk. Another one must not: it is counted among the voters for a while.
     has_lost_controller: bool,
     has_slow_network: bool,
+    /// The brokers whose disks began to fail during their start. They keep a log that they cannot read.
+    pub(super) started_with_read_errors: Vec<i32>,
 }
 
 impl Stopped {
@@ -240,6 +242,9 @@ impl Chaos {
             ..DiskFaults::default()
         };
         self.cluster.machine(id).set_disk_faults(faults);
+        if !self.cluster.live_brokers().get(&id).is_some_and(|broker| broker.is_ready()) {
+            self.stopped.started_with_read_errors.push(id);
+        }
         if !self.stopped.failing.contains(&id) {
             self.stopped.failing.push(id);
         }

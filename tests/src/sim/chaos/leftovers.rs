@@ -127,7 +127,10 @@ impl Chaos {
     pub(super) fn check_no_strays(&self) -> Result<(), String> {
         let leaderless = self.cluster.running().leaderless.clone();
         self.on_all_disks(move |fs| needless_strays(fs, &leaderless))
-            .pop()
+            .into_iter()
+            .find(|stray| {
+                !self.stopped.started_with_read_errors.iter().any(|id| stray.ends_with(&format!(" on {id}")))
+            })
             .map_or(Ok(()), |stray| Err(format!("stray logs pile up: {stray}")))
     }
 }

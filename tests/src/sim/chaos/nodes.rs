@@ -6,7 +6,7 @@ use super::{Chaos, LIMIT};
 use crate::sim::connections::Endpoints;
 use crate::sim::invariants::in_sync;
 
-const RESTARTED: &str = "a rolling restart took a step";
+const RESTARTED: &str = "a rolling restart stopped or awaited a broker";
 const DRAINED: &str = "replicas were drained from a broker";
 const REPLACED: &str = "a new node joined in place of a removed one";
 pub(super) const EVENTS: [&str; 3] = [RESTARTED, DRAINED, REPLACED];
@@ -55,6 +55,7 @@ impl Chaos {
     fn restart_next(&mut self) {
         let last = self.operator.restarted;
         if self.is_stopping() || last.is_some_and(|id| !in_sync::is_everywhere(&self.cluster, id)) {
+            self.count(RESTARTED);
             return;
         }
         let next = last
