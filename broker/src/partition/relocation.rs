@@ -204,7 +204,11 @@ impl Partition {
         let (mut copy, missing) = self.find_missing(copy).await?;
         let taken = to.run_in_background(move |fs| {
             let has_parted = matches!(missing, Missing::All(_) | Missing::Remote(_) | Missing::Parted(..));
-            let bytes = copy.take(fs, missing, now_ms)?;
+            let bytes = match copy.take(fs, missing, now_ms) {
+                // The log was truncated meanwhile. The last step reads under its lock, and finds a real fault.
+                Err(RelocationError::Source(error)) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+                taken => taken?,
+            };
             // After a truncation there may be more to copy.
             Ok((copy, bytes.max(u64::from(has_parted))))
         });

@@ -3,6 +3,7 @@
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
 //! `WEIR_SIM_SEEDS` sets the number of seeds.
 
+mod disk_moves;
 mod distance;
 mod failed_syncs;
 mod slowness;
