@@ -35,6 +35,8 @@ pub(crate) struct LeaderEpochs {
     checksums: Vec<u32>,
     /// The file is out of date.
     dirty: bool,
+    /// Built from the batches at this start, so it lacks the epochs of damaged ones.
+    pub(crate) is_rebuilt: bool,
     /// The base offset of the last batch for `assign_stored`.
     last_stored: Option<i64>,
 }
@@ -67,7 +69,8 @@ impl LeaderEpochs {
                 .ok()
         };
         let checksums = names.iter().filter_map(checksum_in).collect();
-        let mut epochs = LeaderEpochs { path, entries, checksums, dirty: false, last_stored: None };
+        let mut epochs =
+            LeaderEpochs { path, entries, checksums, dirty: false, is_rebuilt: false, last_stored: None };
         if !epochs.entries.is_empty()
             && !epochs.checksums.is_empty()
             && !epochs.checksums.contains(&epochs.checksum())
@@ -127,6 +130,7 @@ impl LeaderEpochs {
             // The next start would believe the damaged file, if its checksum were lost too.
             fs.remove_file(&self.path)?;
         }
+        self.is_rebuilt = end > 0;
         for segment in segments.iter_mut().take_while(|segment| segment.base_offset < end) {
             segment.scan(fs, segment.base_offset, |located| {
                 let (epoch, start) = (located.header.leader_epoch.0, located.header.base_offset.0);

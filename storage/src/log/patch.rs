@@ -191,7 +191,7 @@ impl Patch {
                     || piece.batches.is_empty() && (lowest..start).contains(&base)
                     || base > piece.end_offset && believes_gap(base);
                 let own = self.own.as_ref().map(|own| &own.header);
-                let continues = !piece.batches.is_empty()
+                let continues = (self.epochs.is_guessed || !piece.batches.is_empty())
                     && next <= range.committed_end
                     && self.epochs.fits(header.leader_epoch.0);
                 let is_valid = header.last_offset_delta >= 0

@@ -100,6 +100,7 @@ impl Log {
         let Range { start, end } = damage.offsets;
         let epochs = KnownEpochs {
             listed: self.leader_epochs.entries().to_vec(),
+            is_guessed: self.leader_epochs.is_rebuilt && start <= self.high_watermark,
             previous: self.neighbour_epoch(fs, start - 1, &(i64::MIN..start))?,
             next: self.neighbour_epoch(fs, end, &(end..i64::MAX))?,
         };

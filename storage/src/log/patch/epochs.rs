@@ -4,7 +4,7 @@
 //! | the batch is | its epoch is |
 //! |---|---|
 //! | another copy | the listed one, or that of the next batch. Epoch and offset identify the history before them |
-//! | a committed copy that follows an accepted one | any that fits. A list that was rebuilt lacks the epochs of damaged batches |
+//! | a committed copy that follows an accepted one, or whose listed epoch is guessed | any that fits |
 //! | another copy of a batch whose records are intact here | also the one in the own header, or any that fits if it is committed |
 //! | intact here, and no source has a copy | the one in the own header if it fits; else the listed one if a neighbour has it |
 //!
@@ -20,6 +20,8 @@ use crate::leader_epochs::{epoch_in, has_listed_epoch};
 #[derive(Clone, Debug)]
 pub(crate) struct KnownEpochs {
     pub(crate) listed: Vec<(i32, i64)>,
+    /// The list was rebuilt without the range, and all earlier batches are committed.
+    pub(crate) is_guessed: bool,
     /// The epochs of the batches before and after the range, if they are intact and agree with the list.
     pub(crate) previous: Option<i32>,
     pub(crate) next: Option<i32>,

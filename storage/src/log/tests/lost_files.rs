@@ -551,3 +551,15 @@ fn a_removed_segment_that_is_still_open_keeps_its_records_on_a_full_disk() {
         log
     }));
 }
+
+#[test]
+fn a_lost_end_that_begins_a_leader_epoch_is_repaired_without_the_leader_epochs() {
+    on_disk(|fs| {
+        ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+        let file = fs.open(&segment_path("a-0", 50), OpenMode::ReadWrite).expect("it exists");
+        file.set_len(2 * stored(0).len() as u64).expect("shortened");
+        remove_named(fs, "leader-epoch");
+        let [mut log, mut source] = ["a-0", "b-0"].map(|name| open_with(fs, &committed(name)));
+        repair(fs, &mut log, &mut source);
+    });
+}
