@@ -67,7 +67,7 @@ fn is_cut_off(logs: &LocalLogs, link: &ControllerLink) -> bool {
 }
 
 /// Whether this broker leads a partition that no follower fetches. The partition may have another leader by now.
-pub(crate) fn is_deserted(logs: &LocalLogs, id: PartitionId) -> bool {
+pub fn is_deserted(logs: &LocalLogs, id: PartitionId) -> bool {
     logs.replicas.find(id).is_some_and(|partition| partition.follower_silence() > silence_max(logs))
 }
 

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use host::sim::{CrashKind, Firewall};
 use protocol::ErrorCode;
+use protocol::history::ProblemKind;
+use protocol::messages::DescribeClusterRequest;
 use tests::sim::client::Client;
 use tests::sim::invariants::in_sync;
 use tests::sim::tiered::requests;
@@ -54,11 +56,19 @@ fn an_unreachable_controller_is_replaced_before_it_fences_a_broker() {
 }
 
 #[test]
-fn a_leader_that_no_follower_reaches_gives_way() {
+fn a_leader_that_no_follower_reaches_reports_that_and_gives_way() {
     let cluster = start();
     block_port(&cluster, LEADER, 9092, Firewall::Drop);
     assert!(!accepts_writes(&cluster));
-    cluster.world.run_for(45 * SECOND);
+    let is_reported = |_: &i32| {
+        cluster.world.run_for(SECOND);
+        let leader = Client::new(cluster.world.host(), cluster.addresses()).node(LEADER).unwrap();
+        let request = DescribeClusterRequest { include_problems: true, ..Default::default() };
+        let response =
+            cluster.world.block_on(SECOND, async move { leader.call(&request).await }).unwrap().unwrap();
+        response.problems.iter().any(|problem| problem.kind == ProblemKind::UnderMinIsr as i8)
+    };
+    assert_ne!((0..45).filter(is_reported).count(), 0);
     assert!(accepts_writes(&cluster));
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::cluster::controller_link::ControllerLink;
 use broker::group_lag::{Lags, Verdict};
+use broker::replication::follower_checks::is_deserted;
 use broker::replication::local_logs::LocalLogs;
 use host::Instant;
 use metadata::config_layers::TopicConfigs;
@@ -120,6 +121,15 @@ fn of_partition(partition: &Partition, min_isr: impl Fn() -> usize) -> Option<Pr
     }
 }
 
+/// The metadata does not show these: the followers stay in the ISR, so that one of them can take over.
+fn of_deserted_leaders(logs: &LocalLogs) -> impl Iterator<Item = Finding> {
+    let detail = format!("no follower fetches from broker {}", logs.config.node_id);
+    let deserted = logs.replicas.all().into_iter().filter(|partition| is_deserted(logs, partition.id));
+    deserted
+        .filter(|partition| logs.settings(partition, &logs.metadata.current()).min_insync_replicas > 1)
+        .map(move |partition| finding(ProblemKind::UnderMinIsr, partition.topic.clone(), &detail))
+}
+
 pub(super) fn of_groups(lags: &Lags) -> Vec<Finding> {
     // The cause of an unknown lag, such as an offline partition, has its own finding.
     let behind = lags.groups.iter().filter(|group| group.verdict() > Verdict::Unknown);
@@ -134,6 +144,7 @@ pub(super) fn of_node(
     let (config, clock) = (&sources.logs.config, sources.logs.host.clock());
     let mut found = of_log_dirs(sources);
     found.extend(of_tiering(&sources.logs));
+    found.extend(of_deserted_leaders(&sources.logs));
     let age = link.time_without_response();
     if age > config.heartbeat_interval * MISSED_HEARTBEATS {
         found.push(Finding { age, ..finding(ProblemKind::NoController, config.node_id.to_string(), "") });
