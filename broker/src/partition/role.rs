@@ -55,6 +55,15 @@ impl Membership {
         (self.leader.1..=self.leader_epoch).contains(&leader_epoch)
     }
 
+    fn follow(&mut self, registered: &Registered, node_id: i32) {
+        self.node_id = node_id;
+        self.partition_epoch = registered.partition_epoch;
+        self.set_leader(registered.leader, registered.leader_epoch);
+        self.replicas.clone_from(&registered.replicas);
+        self.isr.clone_from(&registered.isr);
+        self.is_eligible = registered.isr.contains(&node_id) || registered.elr.contains(&node_id);
+    }
+
     fn set_leader(&mut self, id: i32, epoch: i32) {
         self.is_former_entry &= id == self.leader.0;
         let is_next = (self.leader_epoch..=self.leader_epoch.saturating_add(1)).contains(&epoch);
@@ -188,13 +197,7 @@ impl Partition {
         let isr_before = state.membership.isr.len();
         let left: Vec<i32> =
             state.membership.isr.iter().copied().filter(|member| !registered.isr.contains(member)).collect();
-        state.membership.node_id = registration.node_id;
-        state.membership.partition_epoch = registered.partition_epoch;
-        state.membership.set_leader(registered.leader, registered.leader_epoch);
-        state.membership.replicas.clone_from(&registered.replicas);
-        state.membership.isr.clone_from(&registered.isr);
-        state.membership.is_eligible =
-            registered.isr.iter().chain(&registered.elr).any(|id| *id == registration.node_id);
+        state.membership.follow(registered, registration.node_id);
         self.set_role(&mut state, if is_leader { Role::Leader } else { Role::Follower });
         state.membership.leaderless_log = self.describe_if_leaderless(&log, registered);
         let others = registered.replicas.iter().copied().filter(|id| *id != registration.node_id);
