@@ -88,7 +88,12 @@ fn an_operators_move_to_a_lost_broker_raises_the_alert() {
     let mut rig = start(4);
     rig.cluster.crash(14, CrashKind::Power);
     rig.until("it has healed", |rig| rig.replicas_on(14) == 0 && rig.is_whole());
-    rig.reassign(BULK, 0, &[14, 12, 13]);
+    // The client may send its request to the lost broker.
+    for _ in 0..10 {
+        if rig.replicas_on(14) == 0 {
+            rig.reassign(BULK, 0, &[14, 12, 13]);
+        }
+    }
     rig.until_obstacle("an operator is moving");
     assert!(rig.status().is_blocked());
 }
