@@ -49,13 +49,15 @@ pub struct Room {
     pub free_inodes: u64,
     /// The logs of the broker, if they were counted.
     pub logs: u64,
+    /// `FreeSpace::written_bytes` before the measurement. It may lack the writes that ended later.
+    pub written_bytes: u64,
 }
 
 impl Room {
     pub fn measure(fs: &Fs, path: &Path) -> Option<Room> {
         let (size_bytes, free_bytes) = fs.room_bytes(path).ok()?;
         let (inodes, free_inodes) = fs.room_inodes(path).ok()?;
-        Some(Room { size_bytes, free_bytes, inodes, free_inodes, logs: 0 })
+        Some(Room { size_bytes, free_bytes, inodes, free_inodes, ..Room::default() })
     }
 
     fn reserve_inodes(&self) -> u64 {
@@ -99,6 +101,19 @@ impl Writer {
     }
 }
 
+/// A counted write that may not have reached the disk yet. Drop it after the write.
+#[derive(Debug)]
+pub struct PendingWrite<'a> {
+    space: &'a FreeSpace,
+    bytes: u64,
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        self.space.written_bytes.fetch_add(self.bytes, Ordering::Relaxed);
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct FreeSpace {
     is_measured: AtomicBool,
@@ -106,8 +121,12 @@ pub struct FreeSpace {
     lacks_inodes: AtomicBool,
     is_nearly_full: AtomicBool,
     free_bytes: AtomicU64,
-    /// What `spend` has counted since the last measurement.
+    /// All that `spend` has counted.
     spent_bytes: AtomicU64,
+    /// The part of it whose writes have ended.
+    written_bytes: AtomicU64,
+    /// The part of it that `free_bytes` includes.
+    measured_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
     free_inodes: AtomicU64,
     reserve_inodes: AtomicU64,
@@ -151,7 +170,7 @@ impl FreeSpace {
             return 0;
         }
         load(&self.free_bytes)
-            .saturating_sub(load(&self.spent_bytes))
+            .saturating_sub(load(&self.spent_bytes).saturating_sub(load(&self.measured_bytes)))
             .saturating_sub(writer.leaves(load(&self.reserve_bytes)))
     }
 
@@ -177,15 +196,18 @@ impl FreeSpace {
     }
 
     /// Counts the write of a producer, unless earlier ones have reached the reserve.
-    pub(crate) fn admits_producer(&self, bytes: u64) -> bool {
-        let is_admitted = self.spare_bytes(Writer::Follower) > self.reserve_bytes() / 4;
-        self.spend(if is_admitted { bytes } else { 0 });
-        is_admitted
+    pub(crate) fn admit_producer(&self, bytes: u64) -> Option<PendingWrite<'_>> {
+        (self.spare_bytes(Writer::Follower) > self.reserve_bytes() / 4).then(|| self.spend(bytes))
     }
 
-    /// Counts a write until the next measurement.
-    pub fn spend(&self, bytes: u64) {
+    /// Counts a write until a measurement includes it.
+    pub fn spend(&self, bytes: u64) -> PendingWrite<'_> {
         self.spent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        PendingWrite { space: self, bytes }
+    }
+
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
     }
 
     /// The size up to which a cache of `cached_bytes` may grow without making space low: half of what it could use,
@@ -213,7 +235,7 @@ impl FreeSpace {
         let lacks_inodes = free_inodes < needed(reserve_inodes);
         let is_short = lacks_inodes || free_bytes < needed(reserve);
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
-        self.spent_bytes.store(0, Ordering::Relaxed);
+        self.measured_bytes.store(room.written_bytes, Ordering::Relaxed);
         self.reserve_bytes.store(reserve, Ordering::Relaxed);
         self.free_inodes.store(free_inodes, Ordering::Relaxed);
         self.reserve_inodes.store(reserve_inodes, Ordering::Relaxed);
@@ -238,7 +260,10 @@ mod tests {
 
     /// Returns the bytes above the reserve, and whether space is low.
     fn see_bytes(room: &FreeSpace, (size_bytes, free_bytes): (u64, u64), reserve_bytes: u64) -> (u64, bool) {
-        room.see(Room { size_bytes, free_bytes, ..Room::default() }, reserve_bytes);
+        room.see(
+            Room { size_bytes, free_bytes, written_bytes: room.written_bytes(), ..Room::default() },
+            reserve_bytes,
+        );
         (room.spare_bytes(Writer::Optional), room.is_short())
     }
 
@@ -257,11 +282,23 @@ mod tests {
     }
 
     #[test]
+    fn a_measurement_does_not_forget_a_write_in_progress() {
+        let room = FreeSpace::default();
+        let write = room.spend(300);
+        assert_eq!(see_bytes(&room, (1 << 40, 2000), 1000).0, 700);
+        drop(write);
+        assert_eq!(room.spare_bytes(Writer::Optional), 700);
+        assert_eq!(see_bytes(&room, (1 << 40, 1700), 1000).0, 700);
+    }
+
+    #[test]
     fn inodes_have_a_reserve_too() {
         let room = FreeSpace::default();
         let see = |inodes, free_inodes| {
-            let wait_ms = room
-                .see(Room { size_bytes: 1 << 40, free_bytes: 1 << 39, inodes, free_inodes, logs: 0 }, 1000);
+            let wait_ms = room.see(
+                Room { size_bytes: 1 << 40, free_bytes: 1 << 39, inodes, free_inodes, ..Room::default() },
+                1000,
+            );
             (wait_ms, room.too_few_inodes(), room.is_short(), room.is_exhausted())
         };
         assert_eq!(see(1 << 30, 20_000), (100, None, false, false));
@@ -290,7 +327,7 @@ mod tests {
         room.spend(1000);
         assert_eq!(spare(), [0, 200, 600, 800, 900]);
         see_bytes(&room, (1 << 40, 2000), 1600);
-        assert_eq!([300; 4].map(|bytes| room.admits_producer(bytes)), [true, true, true, false]);
+        assert_eq!([300; 4].map(|bytes| room.admit_producer(bytes).is_some()), [true, true, true, false]);
         see_bytes(&room, (1 << 40, 1000), 1600);
         assert_eq!(spare(), [0, 0, 600, 800, 900]);
     }

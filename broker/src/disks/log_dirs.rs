@@ -18,11 +18,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::{Disk, DiskGone, Host, Mutex};
 use protocol::ids::PartitionId;
-use protocol::{ClusterId, Uuid};
+use protocol::{ClusterId, Str, Uuid};
 use storage::{CleanShutdown, FoundLogs, LogDir, LogDirError, MetaProperties};
 use tokio::sync::Notify;
 
-use crate::disks::free_space::FreeSpace;
+use crate::disks::free_space::{FreeSpace, PendingWrite};
 use crate::disks::requested_dirs::RequestedDirs;
 use crate::settings::cordoned_dirs;
 
@@ -329,14 +329,18 @@ impl LogDirs {
     }
 
     /// Like `write_refusal`, and counts the bytes. Producers could use up a small reserve between two measurements.
-    pub fn take_space(&self, path: &Path, bytes: u64) -> Option<String> {
-        self.write_refusal(path).or_else(|| {
-            let dir = self.dirs.iter().find(|dir| dir.room.is_tight() && dir.files.path() == path)?;
-            let refusal = || {
-                format!("the log dir {} has no space left: delete records or add disk space", path.display())
-            };
-            (!dir.room.admits_producer(bytes)).then(refusal)
-        })
+    pub fn take_space(&self, path: &Path, bytes: u64) -> Result<Option<PendingWrite<'_>>, Str> {
+        if let Some(refusal) = self.write_refusal(path) {
+            return Err(Str::from(refusal));
+        }
+        let refusal = || {
+            Str::from(format!(
+                "the log dir {} has no space left: delete records or add disk space",
+                path.display()
+            ))
+        };
+        let tight = self.dirs.iter().find(|dir| dir.room.is_tight() && dir.files.path() == path);
+        tight.map(|dir| dir.room.admit_producer(bytes).ok_or_else(refusal)).transpose()
     }
 
     /// Applies `cordoned.log.dirs`.

@@ -377,10 +377,10 @@ impl Produce<'_> {
         let (settings, bytes) = (self.settings(partition), records.len() as u64);
         zones::count_produced(&self.broker.config, self.image, self.cx, &partition.metrics, bytes);
         let route = self.route(target, &settings, &records);
-        if route.is_none()
-            && let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, bytes)
-        {
-            return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
+        let space =
+            route.is_none().then(|| self.broker.log_dirs.take_space(&partition.place().log_dir, bytes));
+        if let Some(Err(why)) = space {
+            return explained(index, (ErrorCode::KafkaStorageError, Some(why)));
         }
         let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
         let mirror = settings.mirror.as_ref().filter(|_| may_forward(&settings, data, &records));

@@ -25,7 +25,7 @@ struct Case {
 fn simulate<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Case) -> F + Send + 'static) {
     let settings = &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "2")];
     let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
-    let cluster = Arc::new(Cluster::start(seeds::selected(1).start + 2, layout, Broken::default()));
+    let cluster = Arc::new(Cluster::start(seeds::selected(1).start, layout, Broken::default()));
     cluster.world.run_for(3 * SECOND);
     let (of_case, client) = (Arc::clone(&cluster), Client::new(cluster.world.host(), cluster.addresses()));
     let run = async move {

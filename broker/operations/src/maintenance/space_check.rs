@@ -49,7 +49,8 @@ async fn check_dir(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
         protocol::config::Value::Long(bytes) => u64::try_from(bytes).unwrap_or(0),
         _ => 0,
     };
-    let room = Room { logs: logs.replicas.count() as u64, ..measure(logs, dir).await? };
+    let written_bytes = dir.room.written_bytes();
+    let room = Room { logs: logs.replicas.count() as u64, written_bytes, ..measure(logs, dir).await? };
     Some(dir.room.see(room, reserve_bytes))
 }
 

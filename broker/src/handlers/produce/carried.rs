@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use protocol::ErrorCode;
 use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::envelope_request::{CarriedBatch, CarriedRun};
 use protocol::messages::envelope_response::AppendResult;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
-use protocol::{ErrorCode, Str};
 use wire::{Context, Reply};
 
 use super::verification::{Target, verify_batches};
@@ -141,17 +141,14 @@ async fn append_one(
     if settings.phase.is_some() && !broker.metadata.accepts_writes() {
         return (failure(ErrorCode::NotLeaderOrFollower, super::paired::STOPPED), None);
     }
-    let origin =
-        match (broker.log_dirs.take_space(&partition.place().log_dir, batch.size_bytes() as u64), origin) {
-            (Some(why), _) => {
-                return (
-                    result_of(explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))))),
-                    None,
-                );
-            }
-            (None, Err(refusal)) => return (result_of(explained(index, refusal.clone())), None),
-            (None, Ok(origin)) => *origin,
-        };
+    let space = broker.log_dirs.take_space(&partition.place().log_dir, batch.size_bytes() as u64);
+    if let Err(why) = space {
+        return (result_of(explained(index, (ErrorCode::KafkaStorageError, Some(why)))), None);
+    }
+    let origin = match origin {
+        Ok(origin) => *origin,
+        Err(refusal) => return (result_of(explained(index, refusal.clone())), None),
+    };
     let request = AppendRequest {
         batch,
         origin,

@@ -39,24 +39,16 @@ pub(crate) async fn append(
     partition: &Arc<Partition>,
     mut replicated: Replicated,
 ) -> Result<(), FollowError> {
-    let fits = take_space(context, partition, replicated.records.len() as u64);
-    if !fits {
+    let bytes = replicated.records.len() as u64;
+    let dir = context.log_dirs.dir(&partition.place().log_dir).filter(|_| bytes > 0);
+    let full_dir = dir.filter(|dir| bytes > dir.room.spare_bytes(writer_of(&partition.topic)));
+    if let Some(dir) = full_dir {
+        dir.room.paused.pause(partition.id, bytes, context.host.clock().now());
         (replicated.records, replicated.append_marks) = (Bytes::new(), Vec::new());
     }
+    let _write = dir.map(|dir| dir.room.spend(replicated.records.len() as u64));
     partition.append_as_follower(replicated).await?;
-    if fits { Ok(()) } else { Err(FollowError::Stale) }
-}
-
-fn take_space(context: &FetcherContext, partition: &Partition, bytes: u64) -> bool {
-    let Some(dir) = context.log_dirs.dir(&partition.place().log_dir).filter(|_| bytes > 0) else {
-        return true;
-    };
-    let fits = bytes <= dir.room.spare_bytes(writer_of(&partition.topic));
-    match fits {
-        true => dir.room.spend(bytes),
-        false => dir.room.paused.pause(partition.id, bytes, context.host.clock().now()),
-    }
-    fits
+    if full_dir.is_none() { Ok(()) } else { Err(FollowError::Stale) }
 }
 
 /// Returns the logs that exist or fit into a dir. The others are postponed, so each fetch of the metadata tries again.
