@@ -123,6 +123,13 @@ pub struct CleanedSegment {
     pub(crate) cuts: u64,
 }
 
+/// The offset up to which a cleaning has compacted the log.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanedEnd {
+    pub offset: Offset,
+    pub(crate) cuts: u64,
+}
+
 /// The result of a cleaning step.
 #[derive(Debug)]
 pub enum CleaningStep {
@@ -130,7 +137,7 @@ pub enum CleaningStep {
     /// The caller must pass the segment to the log before the next step.
     Cleaned(CleanedSegment),
     /// The log is clean up to an offset.
-    Done(Offset),
+    Done(CleanedEnd),
 }
 
 /// A compaction of one log in progress.
@@ -279,7 +286,8 @@ impl Cleaning {
     /// Writes the retained records of one batch.
     fn rewrite(&mut self, fs: &Fs) -> io::Result<Option<CleaningStep>> {
         if self.output.is_none() && !self.begin_output(fs)? {
-            return Ok(Some(CleaningStep::Done(Offset(self.known_to))));
+            let end = CleanedEnd { offset: Offset(self.known_to), cuts: self.plan.cuts };
+            return Ok(Some(CleaningStep::Done(end)));
         }
         let output = self.output.as_mut().expect("it was begun");
         let is_over = |header: &BatchHeader| {

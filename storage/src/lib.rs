@@ -35,7 +35,7 @@ mod verification;
 pub use append_times::{AppendMark, AppendTime};
 pub use batch_file::BatchFile;
 pub use clean_shutdown::CleanShutdown;
-pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
+pub use cleaner::{CleanedEnd, CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
 pub use damage::Damage;
 pub use deletion::Authority;
 pub use log::{

@@ -131,7 +131,7 @@ impl Partition {
                         io::Result::Ok(())
                     });
                     noted.await.map_err(io::Error::other)??;
-                    return Ok(Cleaned::To(to, stats));
+                    return Ok(Cleaned::To(to.offset, stats));
                 }
             }
             clock.sleep_until(due(began, stats, pace.bytes_per_second)).await;

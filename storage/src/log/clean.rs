@@ -17,7 +17,9 @@ use host::Fs;
 use protocol::ids::Offset;
 
 use super::{Landmark, Log};
-use crate::cleaner::{CleanedSegment, Cleaning, CleaningRules, Plan, ProducerEnd, Source, cleaning_dir};
+use crate::cleaner::{
+    CleanedEnd, CleanedSegment, Cleaning, CleaningRules, Plan, ProducerEnd, Source, cleaning_dir,
+};
 use crate::deletion::{Authority, segments};
 use crate::producer_snapshot;
 use crate::producer_state::Producer;
@@ -68,14 +70,21 @@ impl Log {
     }
 
     /// Records the end offset of a completed cleaning. Its swaps become durable first: otherwise a power failure could
-    /// bring back old values that count as cleaned, and outlive their tombstones.
+    /// bring back old values that count as cleaned, and outlive their tombstones. After a truncation or a repair, it
+    /// records nothing, because the cleaning has not seen the new records.
     ///
     /// # Errors
     /// When the sync fails. The log is then offline.
-    pub fn finish_cleaning(&mut self, fs: &Fs, to: Offset) -> io::Result<()> {
+    pub fn finish_cleaning(&mut self, fs: &Fs, end: CleanedEnd) -> io::Result<()> {
         self.guarded(|log| fs.sync_dir(&log.dir))?;
-        self.cleaned_to = to.0.min(self.log_end_offset);
+        if end.cuts == self.cuts + self.repairs {
+            self.cleaned_to = end.offset.0;
+        }
         Ok(())
+    }
+
+    fn first_dirty(&self) -> i64 {
+        self.cleaned_to.max(self.log_start_offset)
     }
 
     /// Finds the segments that can be cleaned.
@@ -84,7 +93,7 @@ impl Log {
     /// When the required timestamps cannot be read.
     pub fn cleanable(&mut self, fs: &Fs, lags: CleaningLags, now_ms: i64) -> io::Result<Cleanable> {
         self.check_failed()?;
-        let first_dirty = self.cleaned_to.max(self.log_start_offset);
+        let first_dirty = self.first_dirty();
         let upper = self.last_stable_offset().0;
         let mut found = Cleanable {
             first_dirty: Offset(first_dirty),
@@ -158,7 +167,7 @@ impl Log {
             last_kept_end,
             dir: self.dir.clone(),
             sources,
-            first_dirty: self.cleaned_to.max(self.log_start_offset),
+            first_dirty: self.first_dirty(),
             aborted,
             producers: producers.collect(),
             cuts: self.cuts + self.repairs,

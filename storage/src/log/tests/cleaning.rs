@@ -207,7 +207,7 @@ impl Life<'_> {
             CleaningStep::Done(to) => {
                 self.log.finish_cleaning(self.fs, to)?;
                 let mut history = self.history.lock();
-                (history.cleaned_to, history.cleanings) = (to.0, history.cleanings + 1);
+                (history.cleaned_to, history.cleanings) = (to.offset.0, history.cleanings + 1);
                 return Ok(());
             }
         }

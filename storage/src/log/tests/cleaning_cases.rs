@@ -3,7 +3,7 @@
 use std::io;
 
 use super::*;
-use crate::cleaner::{CleaningRules, CleaningStep};
+use crate::cleaner::{CleanedEnd, CleaningRules, CleaningStep};
 
 const NO_LAGS: CleaningLags = CleaningLags { min_ms: 0, max_ms: i64::MAX };
 
@@ -38,6 +38,18 @@ fn clean_found(
     config: &LogConfig,
     ignores_delete_horizons: bool,
 ) -> io::Result<u64> {
+    let (end, unkeyed_records) = swap_cleaned(log, fs, found, config, ignores_delete_horizons)?;
+    log.finish_cleaning(fs, end)?;
+    Ok(unkeyed_records)
+}
+
+fn swap_cleaned(
+    log: &mut Log,
+    fs: &Fs,
+    found: &Cleanable,
+    config: &LogConfig,
+    ignores_delete_horizons: bool,
+) -> io::Result<(CleanedEnd, u64)> {
     let rules = CleaningRules {
         record_bytes_max: usize::MAX,
         delete_retention_ms: 0,
@@ -52,10 +64,7 @@ fn clean_found(
         match cleaning.step(fs, 1000)? {
             CleaningStep::Again => {}
             CleaningStep::Cleaned(segment) => assert!(log.take_cleaned(fs, &segment)?),
-            CleaningStep::Done(to) => {
-                log.finish_cleaning(fs, to)?;
-                return Ok(cleaning.stats().unkeyed_records);
-            }
+            CleaningStep::Done(end) => return Ok((end, cleaning.stats().unkeyed_records)),
         }
     }
 }
@@ -186,4 +195,27 @@ fn a_power_failure_does_not_undo_a_finished_cleaning() {
             assert_eq!(first.map(|first| first.offset), Some(Offset(1)));
         });
     }
+}
+
+#[test]
+fn records_that_replace_cleaned_ones_do_not_count_as_cleaned() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        let fill = |log: &mut Log| {
+            for tag in 0..100 {
+                append(log, fs, &keyed("k", tag), &config);
+            }
+            log.flush(fs).expect("flushed");
+            log.set_high_watermark(log.log_end_offset());
+        };
+        fill(&mut log);
+        let found = log.cleanable(fs, NO_LAGS, 1000).expect("looked at");
+        let (end, _) = swap_cleaned(&mut log, fs, &found, &config, false).expect("cleaned");
+        assert!(end.offset.0 > 50);
+        log.set_aside(fs).expect("set aside");
+        fill(&mut log);
+        log.finish_cleaning(fs, end).expect("finished");
+        assert_eq!(log.cleaned_to(), Offset(0));
+    });
 }
