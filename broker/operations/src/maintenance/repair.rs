@@ -214,7 +214,8 @@ impl Repairer {
             }
             offset = damage.offsets.end;
         }
-        if has_reached_all {
+        // After a failure, a copy may exist that this replica could not take.
+        if has_reached_all && failure.is_none() {
             partition.end_restoring();
         }
         let Some(failure) = failure else { return Ok(all_discarded) };
@@ -234,6 +235,9 @@ impl Repairer {
 
     /// Sets the log aside, so that it is fetched again. Returns false if no intact replica can supply it.
     async fn refetch(&self, partition: &Arc<Partition>, damage: &Damage) -> Result<bool, RepairError> {
+        if self.logs.other_isr_members(&self.logs.metadata.current(), partition.id).is_empty() {
+            return Ok(false);
+        }
         let size_bytes = partition.measure().log.size_bytes;
         let dir = self.logs.log_dirs.dir(&partition.place().log_dir);
         if dir.is_some_and(|dir| dir.room.spare_bytes(Writer::Optional) < size_bytes) {

@@ -1,7 +1,9 @@
 //! Faults that leave the files of a replica valid, so that only a comparison with the other copies shows them.
 
 use protocol::batch::Batch;
+use protocol::messages::ListOffsetsRequest;
 use protocol::messages::describe_producers_response::PartitionResponse;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::stored_batches::{COMPARE, COMPARE_BUCKET, DIFFERENT};
 use tests::sim::connections::{Endpoints, RETRY_TIMEOUT};
 use tests::sim::tiered::ENABLED;
@@ -11,6 +13,8 @@ use tests::sim::transactions::producer::{Library, Producer};
 use super::*;
 
 const OF_BROKER: i8 = 4;
+/// The replica id that lets a follower answer ListOffsets.
+const ANY_REPLICA: i32 = -2;
 const CHECKPOINTS: (&str, &str) = ("log.flush.offset.checkpoint.interval.ms", "1000");
 const RETENTION_CHECKS: (&str, &str) = ("log.retention.check.interval.ms", "500");
 
@@ -311,4 +315,35 @@ fn a_lost_segment_is_repaired_after_the_topic_has_stopped_being_compacted() {
     case.cluster.world.run_for(15 * SECOND);
     assert!(!case.offsets(11).contains(&1), "compaction has left a gap");
     assert_eq!(case.offsets(12), case.offsets(11));
+}
+
+#[test]
+fn lost_first_records_are_not_skipped_while_their_repair_waits_for_space() {
+    let mut case = three_brokers(&[CHECKPOINTS], false);
+    case.write(24);
+    case.cluster.world.run_for(5 * SECOND);
+    let (path, _) = case.places(12)[&0].clone();
+    case.shut_down(12);
+    case.on_disk(12, move |fs| fs.remove_file(&path).unwrap());
+    let (sick, world) = (case.cluster.machine(12), &case.cluster.world);
+    for other in [11, 13] {
+        world.partition(sick, case.cluster.machine(other));
+    }
+    case.cluster.run(12);
+    world.run_for(3 * SECOND);
+    sick.set_disk_faults(host::sim::DiskFaults { capacity_bytes: 1000, ..Default::default() });
+    world.heal_all();
+    world.run_for(60 * SECOND);
+    assert_eq!(case.counts(12), (1, 0));
+
+    let partition = ListOffsetsPartition {
+        timestamp: requests::EARLIEST,
+        current_leader_epoch: -1,
+        ..Default::default()
+    };
+    let topic = ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
+    let request = ListOffsetsRequest { replica_id: ANY_REPLICA, topics: vec![topic], ..Default::default() };
+    let node = case.client.node(12).unwrap();
+    let mut response = case.run(async move { node.call(&request).await }).unwrap();
+    assert_eq!(response.topics.remove(0).partitions[0].offset, 0);
 }
