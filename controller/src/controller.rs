@@ -50,8 +50,6 @@ use crate::raft::types::{Raft, RaftId, Voter};
 use crate::writer::{Active, Writer};
 use crate::{balancing, delegation_tokens, dispatch, fencing, listener, quorum_check, registering, voters};
 
-const STORE_NOTE_WAIT: Duration = Duration::from_secs(5);
-
 /// A listener of the controller.
 #[derive(Clone, Debug)]
 pub struct Listen {
@@ -551,9 +549,8 @@ fn raft_config(timing: &Timing) -> openraft::Config {
     }
 }
 
-/// Writes the marker file after a delay, so that start-up does not wait for it.
+/// Writes the marker file in the background, so that start-up does not wait for it.
 async fn note_store(host: Host, metadata_dir: PathBuf) {
-    host.clock().sleep(STORE_NOTE_WAIT).await;
     let disk = host.disk(&format::log_dir(&metadata_dir));
     if let Ok(Err(error)) = disk.run_slow(move |fs| format::note_store(fs, &metadata_dir)).await {
         tracing::warn!(%error, "cannot write to the metadata directory");

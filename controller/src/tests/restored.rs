@@ -200,3 +200,12 @@ fn a_voter_stops_and_keeps_its_metadata_if_a_restored_one_has_elected_a_controll
     let why = world.block_on(LIMIT, async move { controller.failed().await }).unwrap();
     assert!(why.starts_with("the active controller lacks metadata"), "{why}");
 }
+
+#[test]
+fn a_voter_that_has_run_only_briefly_can_notice_a_removed_store() {
+    let world = World::new(0);
+    let cluster = Cluster::new(&world, 3);
+    cluster.start_all(&world);
+    world.run_for(Duration::from_secs(1));
+    assert!(back_up(&world, &cluster, 0).iter().any(|(path, _)| path.ends_with(crate::format::STARTED)));
+}
