@@ -1,6 +1,7 @@
 //! Applies the results of requests to the partitions.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use host::Instant;
 use protocol::{ErrorCode, Str};
@@ -11,6 +12,9 @@ use crate::consumer::fetch::{Outcome, Wanted};
 use crate::consumer::partition::Partition;
 use crate::consumer::{Divergence, Epochs, Event, OffsetReset, PartitionRecords};
 use crate::{ClientError, ErrorKind};
+
+/// How long a damaged batch is fetched again. That makes a broker of Weir check and repair it.
+const REPAIR_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) enum Completed {
     Fetch {
@@ -114,8 +118,9 @@ impl Fetcher {
 
     fn queue_records(&mut self, wanted: &Wanted, fetched: &Fetched) {
         let read_committed = self.options.read_committed;
+        let now = self.now();
         let state = self.state(&wanted.partition);
-        state.failing_since = None;
+        let failing_since = state.failing_since.take().unwrap_or(now);
         state.readable_end = Some(fetched.readable_end(read_committed));
         match PartitionRecords::new(
             &wanted.partition,
@@ -131,6 +136,10 @@ impl Fetcher {
                 state.downloading_since = None;
                 self.buffered_bytes += records.size_bytes;
                 self.events.push_back(Event::Records(records));
+            }
+            Err(_) if now - failing_since < REPAIR_WAIT => {
+                state.failing_since = Some(failing_since);
+                state.retry_at = now + REPAIR_WAIT / 4;
             }
             Err(error) => self.fail(&wanted.partition, error),
         }

@@ -1,6 +1,7 @@
 //! Each reader of segments is the first to meet damage. It must start a repair, and must not pass the damage on.
 
 use bucket::Operation;
+use client::consumer::{Connections, Consumer, ConsumerOptions, Event};
 use protocol::batch::BatchHeader;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
@@ -202,5 +203,30 @@ fn a_move_between_log_dirs_copies_the_repaired_batch_or_leaves_the_log_where_it_
         }
         assert_eq!(case.places(11)[&3].0.starts_with(path), has_copy);
         case.check();
+    }
+}
+
+#[test]
+fn our_consumer_gets_the_repaired_batch_or_an_error() {
+    for (brokers, expected) in [(3, Ok(4)), (1, Err(client::ErrorKind::Corrupt))] {
+        let mut case = Case::with_topic(Layout { brokers, ..Layout::default() }, &[]);
+        case.write(4);
+        case.flip(11, &case.places(11)[&0], RECORD_BYTE);
+        let addresses = case.cluster.addresses().into_iter().map(|(_, address)| address);
+        let connections = Connections::new(&case.cluster.world.host(), addresses, Default::default());
+        let read = case.run(async move {
+            let mut consumer = Consumer::new(connections, ConsumerOptions::default());
+            consumer.assign((TOPIC.into(), 0), Some(0));
+            let mut count = 0;
+            while count < 4 {
+                match consumer.poll().await.unwrap() {
+                    Event::Records(records) => count += records.filter(Result::is_ok).count(),
+                    Event::Failed { error, .. } => return Err(error.kind()),
+                    _ => {}
+                }
+            }
+            Ok(count)
+        });
+        assert_eq!(read, expected);
     }
 }
