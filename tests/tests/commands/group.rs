@@ -12,7 +12,7 @@ use tests::process::requests::send_until;
 use tests::process::{CLUSTER_ID, Node, Server, runtimes, signal};
 use tests::wait::LONG_WAIT;
 
-use tests::command::Cli;
+use tests::command::{Cli, weir_command};
 
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=3",
@@ -289,4 +289,36 @@ fn a_blocked_share_consumer_holds_its_records_and_releases_them_when_its_pipe_cl
     assert!(blocked.0.wait().unwrap().success());
     assert_eq!(cli.consume("jobs --share workers --exit-at-end"), [7]);
     assert_eq!(cli.rows("group describe workers --in-flight", &columns), json!([]));
+}
+
+#[test]
+fn a_member_continues_while_its_coordinator_is_away_for_longer_than_the_timeout() {
+    let mut nodes = Node::cluster(3, &[SETTINGS, &[CLUSTER_ID, "offsets.topic.num.partitions=1"]].concat());
+    let cli = Cli(Node::bootstrap_of(&nodes));
+    cli.create("t", 3);
+    let mut command = weir_command(&cli.0, &["consume", "t", "--group", "g", "--from", "earliest"]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
+    let (sender, printed) = mpsc::channel();
+    let member = Consumer(child).sending_to(sender);
+    let pass = |numbers: Range<u32>| {
+        cli.produce("t", numbers.clone());
+        assert_each_once(
+            numbers.clone().map(|_| printed.recv_timeout(LONG_WAIT.timeout).unwrap()).collect(),
+            numbers,
+        );
+    };
+    pass(0..2);
+    cli.await_rows("group describe g", &["lag"], &json!([[0], [0]]));
+
+    let (id, _) = nodes[0].wait_for_leader("__consumer_offsets", "a leader", |(leader, _)| leader > 0);
+    let coordinator = nodes.iter_mut().find(|node| node.id() == id).unwrap();
+    coordinator.stop();
+    let note = notes.next().unwrap().unwrap();
+    assert!(note.contains("waiting for the coordinator of group g"), "{note}");
+    pass(2..4);
+    coordinator.launch();
+    cli.await_rows("group describe g", &["lag"], &json!([[0], [0]]));
+    member.interrupt();
+    assert_eq!(printed.recv().ok(), None);
 }

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ::client::ErrorKind;
 use ::client::consumer::{Consumer, Event, PartitionRecords};
+use ::client::{ClientError, ErrorKind};
 use admin::client::{Client, to_message};
 use admin::groups::offsets;
 use admin::offsets::{EARLIEST, LATEST, Offsets, at};
@@ -81,13 +81,24 @@ impl GroupPrinter<'_> {
         let clock = self.client.host.clock();
         while self.printer.left() > 0 {
             self.commit_if_due().await?;
-            if let Ok(event) = clock.timeout(IDLE_WAIT, self.consumer.poll()).await {
-                self.handle(event.map_err(to_message)?).await?;
+            match clock.timeout(IDLE_WAIT, self.consumer.poll()).await {
+                Ok(Ok(event)) => self.handle(event).await?,
+                Ok(Err(error)) => self.await_coordinator(error)?,
+                Err(_) => {}
             }
             if self.is_at_end().await? {
                 break;
             }
         }
+        Ok(())
+    }
+
+    /// A member with partitions keeps reading them while its coordinator moves, which can take longer than `--timeout`.
+    fn await_coordinator(&mut self, error: ClientError) -> Result<(), String> {
+        if !error.is_retriable() || self.consumer.is_all_paused() {
+            return Err(to_message(error));
+        }
+        self.printer.progress.say(&format!("waiting for the coordinator of group {}: {error}", self.group));
         Ok(())
     }
 
@@ -155,22 +166,28 @@ impl GroupPrinter<'_> {
         if self.client.host.clock().now() - self.committed_at < interval {
             return Ok(());
         }
-        self.commit().await
+        self.try_commit().await.or_else(|error| self.await_coordinator(error))
     }
 
     async fn commit(&mut self) -> Result<(), String> {
+        self.try_commit().await.map_err(to_message)
+    }
+
+    /// After an error, the offsets remain for the next attempt.
+    async fn try_commit(&mut self) -> Result<(), ClientError> {
+        let result = self.consumer.commit(&offsets::plain(self.uncommitted.clone())).await;
         self.committed_at = self.client.host.clock().now();
-        let printed = offsets::plain(std::mem::take(&mut self.uncommitted));
-        match self.consumer.commit(&printed).await {
+        match result {
             Err(error) if error.kind() == ErrorKind::Fenced => {
                 self.printer.progress.say(&format!(
                     "the session in group {} has expired; records since the last commit will be read again",
                     self.group
                 ));
-                Ok(())
             }
-            result => result.map_err(to_message),
+            result => result?,
         }
+        self.uncommitted.clear();
+        Ok(())
     }
 
     /// Considers the whole group, because the partitions of other members may still move to this one.
