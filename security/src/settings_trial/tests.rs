@@ -35,8 +35,8 @@ impl Site {
             Site { dir: tempfile::tempdir().expect("made"), world: World::new(1), cluster: Arc::default() };
         let write = |name: &str, text: &str| std::fs::write(site.path(name), text).expect("written");
         let mut both = String::new();
-        for authority in ["a", "b"] {
-            let (mut params, key) = (named(authority, &[]), KeyPair::generate().expect("a key"));
+        for (authority, name) in [("a", "a"), ("b", "b"), ("also-named-a", "a")] {
+            let (mut params, key) = (named(name, &[]), KeyPair::generate().expect("a key"));
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             let root = params.self_signed(&key).expect("signed").pem();
             write(&format!("{authority}.crt"), &root);
@@ -120,6 +120,7 @@ fn a_change_that_would_separate_the_nodes_is_rejected() {
         (&[(OF_CLIENTS, "")], "is not a file"),
         (&[(KEY_STORE, "a.crt")], "no private key"),
         (&[(KEY_STORE, "b")], "not signed by a trusted CA"),
+        (&[(KEY_STORE, "also-named-a")], "not signed by a trusted CA"),
         (&[(TRUSTSTORE, "b.crt")], "not signed by a trusted CA"),
         (&[(KEY_STORE, "b"), (TRUSTSTORE, "both.crt")], "not signed by a trusted CA"),
         (&[(KEY_STORE, "a-elsewhere")], "another name"),

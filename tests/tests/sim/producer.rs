@@ -313,3 +313,24 @@ fn five_batches_are_in_flight_with_idempotence_and_one_without() {
     );
     assert!(time_to_write(Acks::Leader) >= round_trips);
 }
+
+#[test]
+fn a_long_timeout_is_not_used_up_on_a_leader_that_is_cut_off() {
+    let (cluster, access) = start(1, LIMIT);
+    cluster.world.run_for(Duration::from_secs(3));
+    let mut options = ClusterOptions { retry_max: Duration::from_secs(70), ..ClusterOptions::default() };
+    options.node.request_timeout = options.retry_max;
+    let bootstrap = cluster.addresses().into_iter().map(|(_, address)| address);
+    let access = Access { cluster: wire::client::Cluster::new(&access.host, bootstrap, options), ..access };
+    let starter = access.clone();
+    let started = async move {
+        let leader = starter.cluster.leader(&TOPIC, 0, true).await.unwrap().broker_id;
+        (starter.producer(ProducerOptions::default()).await, leader)
+    };
+    let (producer, leader) = cluster.world.block_on(LIMIT, started).unwrap();
+    for other in [1, 2, 3, 11, 12, 13].into_iter().filter(|id| *id != leader) {
+        cluster.world.partition(cluster.machine(leader), cluster.machine(other));
+    }
+    let written = async move { access.send(&producer, 0, "a").await.unwrap().offset().await.is_ok() };
+    assert_eq!(cluster.world.block_on(Duration::from_secs(60), written), Ok(true));
+}
