@@ -30,7 +30,7 @@ pub mod tiered;
 pub mod transactions;
 mod trouble;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -94,6 +94,8 @@ struct Chaos {
     stopped: Stopped,
     operator: nodes::Operator,
     overlaps: Overlaps,
+    /// The objects that the bucket has had.
+    tiered_keys: BTreeSet<String>,
     /// How often each fault took effect.
     struck: BTreeMap<&'static str, usize>,
 }
@@ -168,6 +170,7 @@ impl Chaos {
             stopped: Stopped::default(),
             operator: nodes::Operator::default(),
             overlaps: Overlaps::new(),
+            tiered_keys: BTreeSet::new(),
             struck: BTreeMap::new(),
         }
     }

@@ -31,7 +31,7 @@ impl Chaos {
         result
     }
 
-    fn operation_counts(&self) -> Counts {
+    fn operation_counts(&mut self) -> Counts {
         let mut counts =
             Counts::from(nodes::EVENTS.map(|event| (event, *self.struck.get(event).unwrap_or(&0))));
         let of_topics = self.topics.iter().flat_map(|topic| [&topic.attempted, &topic.happened]);
@@ -40,9 +40,10 @@ impl Chaos {
         }
         let replicas = self.cluster.live_brokers().into_values().flat_map(|broker| broker.replicas.all());
         let segments = self.cluster.store.keys().into_iter().filter(|key| key.contains("topics/"));
+        self.tiered_keys.extend(segments);
         counts.extend([
             ("a log was compacted", replicas.map(|replica| replica.checkpoint().cleaned_to as usize).sum()),
-            ("a segment was tiered", segments.count()),
+            ("a segment was tiered", self.tiered_keys.len()),
             ("a replica was to move to another log dir", self.client.promises().relocations),
             (super::COMMITTED, self.members.as_ref().map_or(0, Members::commits)),
         ]);
