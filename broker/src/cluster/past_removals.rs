@@ -1,22 +1,36 @@
-//! The replicas that the cluster took from this broker before its start, as far as the metadata log still shows them.
+//! The replicas that the cluster has taken from this broker since its last image. At a start, these are all that the
+//! metadata log still shows.
 //!
 //! **Invariant:** only a record proves a removal. A snapshot also lacks a replica if the controllers have lost metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, Record};
-use protocol::Uuid;
+use metadata::{Image, Record, Topic};
 use protocol::ids::PartitionId;
 use storage::LogSummary;
 
-/// Below the epoch of any log. A partition that has been without a leader since the removal may have lost records, so an
-/// operator may need the log.
-const KEPT: i32 = i32::MIN;
+/// What happens to the log of a removed replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Delete,
+    /// Unless it has never had a record.
+    SetAside,
+}
 
-/// By topic name and partition, the last leader epoch in which this broker had the replica of each topic id. A
-/// replica that returns is listed until it is in sync.
+#[derive(Clone, Copy, Debug)]
+struct RemovedReplica {
+    /// The last leader epoch in which this broker had it.
+    last_epoch: i32,
+    removal: Removal,
+}
+
+/// By topic id and partition. A replica that returns is listed until it is in sync.
 #[derive(Debug, Default)]
-pub struct PastRemovals(BTreeMap<(String, i32), BTreeMap<Uuid, i32>>);
+pub struct PastRemovals {
+    replicas: BTreeMap<PartitionId, RemovedReplica>,
+    /// The topic names and partitions that have been listed.
+    names: BTreeSet<(String, i32)>,
+}
 
 impl PastRemovals {
     /// `before` is the image to which the record applies.
@@ -24,50 +38,53 @@ impl PastRemovals {
         match record {
             Record::RemoveTopic(removal) => {
                 let Some(topic) = before.topics.by_id(removal.topic_id) else { return };
-                for index in topic.partitions.keys() {
-                    self.epochs_of(&topic.name, *index).insert(topic.id, i32::MAX);
-                }
+                topic.partitions.keys().for_each(|index| self.add(topic, *index, i32::MAX));
             }
             Record::PartitionChange(change) => {
                 let Some(topic) = before.topics.by_id(change.topic_id) else { return };
                 let Some(partition) = topic.partition(change.partition_id) else { return };
+                let id = PartitionId { topic_id: topic.id, partition: change.partition_id };
                 let has_node = |ids: &Option<Vec<i32>>| ids.as_ref().map(|ids| ids.contains(&node_id));
                 if has_node(&change.isr) == Some(true) {
-                    self.epochs_of(&topic.name, change.partition_id).remove(&topic.id);
+                    self.replicas.remove(&id);
                 } else if has_node(&change.replicas) == Some(false) && partition.replicas.contains(&node_id) {
-                    self.epochs_of(&topic.name, change.partition_id).insert(topic.id, partition.leader_epoch);
+                    self.add(topic, id.partition, partition.leader_epoch);
                 }
-                if !partition.merge(change).has_leader() {
-                    self.epochs_of(&topic.name, change.partition_id)
-                        .entry(topic.id)
-                        .and_modify(|epoch| *epoch = KEPT);
+                // A partition without a leader may have lost records, so an operator may need the log.
+                if let Some(removed) = self.replicas.get_mut(&id)
+                    && !partition.merge(change).has_leader()
+                {
+                    removed.removal = Removal::SetAside;
                 }
             }
             _ => {}
         }
     }
 
-    fn epochs_of(&mut self, topic: &str, partition: i32) -> &mut BTreeMap<Uuid, i32> {
-        self.0.entry((topic.to_owned(), partition)).or_default()
+    fn add(&mut self, topic: &Topic, partition: i32, last_epoch: i32) {
+        let removed = RemovedReplica { last_epoch, removal: Removal::Delete };
+        self.replicas.insert(PartitionId { topic_id: topic.id, partition }, removed);
+        self.names.insert((topic.name.to_string(), partition));
     }
 
-    pub(crate) fn has_name(&self, name: &(String, i32)) -> bool {
-        self.0.get(name).is_some_and(|epochs| !epochs.is_empty())
+    pub(crate) fn may_have(&self, name: &(String, i32)) -> bool {
+        self.names.contains(name)
     }
 
-    pub(crate) fn has_replica(&self, topic: &str, id: PartitionId) -> bool {
-        self.0.get(&(topic.to_owned(), id.partition)).is_some_and(|epochs| epochs.contains_key(&id.topic_id))
+    pub(crate) fn of_replica(&self, id: PartitionId) -> Option<Removal> {
+        self.replicas.get(&id).map(|removed| removed.removal)
     }
 
-    /// Whether a log belongs to a removed replica. A later epoch shows that it has returned in metadata that was lost.
-    pub(crate) fn includes(&self, name: &(String, i32), log: &LogSummary) -> bool {
-        let last_epoch = log.topic_id.and_then(|id| self.0.get(name)?.get(&id));
-        last_epoch.is_some_and(|epoch| log.last_epoch <= *epoch)
+    /// None unless a log belongs to a removed replica. A later epoch shows that the replica has returned with that log.
+    pub(crate) fn of_log(&self, partition: i32, log: &LogSummary) -> Option<Removal> {
+        let removed = self.replicas.get(&PartitionId { topic_id: log.topic_id?, partition })?;
+        (log.last_epoch <= removed.last_epoch).then_some(removed.removal)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::Uuid;
     use protocol::messages::{PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
     use super::*;
@@ -89,10 +106,8 @@ mod tests {
         ]);
         let mut removals = PastRemovals::default();
         records.iter().for_each(|record| removals.observe(1, &image, record));
-        removals.includes(
-            &("t".into(), 0),
-            &LogSummary { topic_id: Some(Uuid(id_of_log)), last_epoch, ..Default::default() },
-        )
+        let log = LogSummary { topic_id: Some(Uuid(id_of_log)), last_epoch, ..Default::default() };
+        removals.of_log(0, &log) == Some(Removal::Delete)
     }
 
     #[test]

@@ -174,27 +174,35 @@ impl LogDirs {
         let strays = std::mem::take(&mut *self.found.lock());
         let strays =
             strays.into_iter().flat_map(|(log, dirs)| dirs.into_iter().map(move |at| (log.clone(), at)));
-        for ((topic, partition), at) in strays {
-            let dir = Arc::clone(&self.dirs[at]);
-            if dir.is_offline() {
-                continue;
+        for (name, at) in strays {
+            self.set_stray_aside(host, &self.dirs[at], name).await;
+        }
+    }
+
+    /// Renames a log that is not open.
+    pub(crate) async fn set_stray_aside(
+        &self,
+        host: &Host,
+        dir: &Arc<Dir>,
+        (topic, partition): (String, i32),
+    ) {
+        if dir.is_offline() {
+            return;
+        }
+        let unique = Uuid::from_random(|| host.entropy().u128());
+        let (job_dir, name) = (Arc::clone(dir), topic.clone());
+        match dir.disk.run(move |fs| job_dir.files.mark_stray(fs, &name, partition, unique)).await {
+            Ok(Ok(to)) => {
+                let to = to.display().to_string();
+                tracing::warn!(
+                    topic,
+                    partition,
+                    to,
+                    "renamed a stray log that no replica of this broker uses"
+                );
             }
-            let unique = Uuid::from_random(|| host.entropy().u128());
-            let (job_dir, name) = (Arc::clone(&dir), topic.clone());
-            let marked = dir.disk.run(move |fs| job_dir.files.mark_stray(fs, &name, partition, unique)).await;
-            match marked {
-                Ok(Ok(to)) => {
-                    let to = to.display().to_string();
-                    tracing::warn!(
-                        topic,
-                        partition,
-                        to,
-                        "renamed a stray log that no replica of this broker uses"
-                    );
-                }
-                Ok(Err(error)) => self.set_offline(dir.files.path(), &error.to_string()),
-                Err(_) => return,
-            }
+            Ok(Err(error)) => self.set_offline(dir.files.path(), &error.to_string()),
+            Err(_) => {}
         }
     }
 

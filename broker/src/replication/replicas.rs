@@ -29,9 +29,8 @@ use tokio::sync::Notify;
 
 pub use self::adoption::Adoption;
 use self::adoption::Adoptions;
-use self::removal::Removal;
 use crate::cluster::directory_assignments::DirectoryAssignments;
-use crate::cluster::past_removals::PastRemovals;
+use crate::cluster::past_removals::{PastRemovals, Removal};
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::metrics::Metrics;
 use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Registration};
@@ -153,15 +152,16 @@ impl Replicas {
         all
     }
 
-    /// Applies the changes between two images. Calls must not overlap. Only the first has `removals`.
+    /// Applies the changes between two images. Calls must not overlap.
     pub async fn apply(
         self: &Arc<Self>,
         before: &Image,
         image: &Image,
         changes: &Changes,
-        removals: Option<&PastRemovals>,
+        removals: &PastRemovals,
     ) {
-        if let Some(removals) = removals {
+        let is_first = before.end_offset == 0;
+        if is_first {
             self.delete_removed_logs(image, removals).await;
         }
         self.follow_settings(before, image, changes);
@@ -180,6 +180,7 @@ impl Replicas {
                 }
                 let id = PartitionId { topic_id: *topic_id, partition: *index };
                 let registration = Registration { registered: Arc::clone(registered), node_id: self.node_id };
+                self.remove_if_returned(before, image, id, removals).await;
                 self.adopt_if_due(image, id, registered).await;
                 self.recreate_if_due(image, &topic.name, id, registered).await;
                 match self.find(id) {
@@ -212,7 +213,7 @@ impl Replicas {
             let openings = full_disks::logs_that_fit(&self.postponed, &dir, openings, name_of).await;
             self.open(dir, openings, &mut following).await;
         }
-        if let Some(removals) = removals {
+        if is_first {
             self.report_lost_logs(removals);
             // After a crash, a renamed log would count as lost if the checkpoints still named it.
             self.correct_checkpoints().await;
@@ -459,7 +460,7 @@ impl Replicas {
                 dir.files.has_lost(&partition.topic, partition.id.partition, partition.id.topic_id)
             };
             // After a full or failed disk, the checkpoints may still describe a replica that has left and now returns.
-            if !removals.has_replica(&partition.topic, partition.id) && self.log_dirs.all().any(has_lost) {
+            if removals.of_replica(partition.id).is_none() && self.log_dirs.all().any(has_lost) {
                 partition.note_lost_log();
             }
         }

@@ -83,16 +83,15 @@ impl BrokerServer {
             Arc::clone(&self.transactions),
             Arc::clone(&self.share_state.coordinator),
         );
-        let apply =
-            move |before: Arc<Image>, image: Arc<Image>, changes: Changes, removals: Option<PastRemovals>| {
-                let (replicas, groups, transactions, share_coordinator) = followers.clone();
-                async move {
-                    replicas.apply(&before, &image, &changes, removals.as_ref()).await;
-                    groups.follow(&before, &image, &changes);
-                    transactions.update_shards(&before, &image, &changes);
-                    share_coordinator.update_shards(&before, &image, &changes);
-                }
-            };
+        let apply = move |before: Arc<Image>, image: Arc<Image>, changes: Changes, removals: PastRemovals| {
+            let (replicas, groups, transactions, share_coordinator) = followers.clone();
+            async move {
+                replicas.apply(&before, &image, &changes, &removals).await;
+                groups.follow(&before, &image, &changes);
+                transactions.update_shards(&before, &image, &changes);
+                share_coordinator.update_shards(&before, &image, &changes);
+            }
+        };
         let replicas = Arc::clone(&self.replicas);
         let postponed = move || replicas.postponed.take_due();
         let follower = controller_link::follow(link.clone(), metadata.clone(), apply, postponed);

@@ -214,7 +214,7 @@ fn a_log_that_a_snapshot_lacks_is_set_aside_and_a_deleted_one_is_not() {
             let before = rig.broker.metadata.applied();
             let image = before.with(&[Record::from(RemoveTopicRecord { topic_id, ..Default::default() })]);
             let changes = Changes { removed_topics: [topic_id].into(), has_snapshot, ..Changes::default() };
-            rig.broker.replicas.apply(&before, &image, &changes, None).await;
+            rig.broker.replicas.apply(&before, &image, &changes, &Default::default()).await;
         }
         assert_eq!((rig.stray_ends("/data").await, rig.stray_ends("/other").await), (vec![1], vec![]));
     });

@@ -72,8 +72,7 @@ struct Position {
     /// Epoch of the last record, or -1.
     epoch: i32,
     changes: Changes,
-    /// None after the first image was published.
-    removals: Option<PastRemovals>,
+    removals: PastRemovals,
 }
 
 /// Follows the metadata log until it is dropped. Cancellation is safe between images. Otherwise the replicas may have
@@ -83,14 +82,14 @@ struct Position {
 pub async fn follow<F: Future<Output = ()>>(
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataCache>,
-    apply: impl Fn(Arc<Image>, Arc<Image>, Changes, Option<PastRemovals>) -> F,
+    apply: impl Fn(Arc<Image>, Arc<Image>, Changes, PastRemovals) -> F,
     postponed: impl Fn() -> Vec<PartitionId>,
 ) {
     let mut position = Position {
         image: Image::default(),
         epoch: -1,
         changes: Changes::default(),
-        removals: Some(PastRemovals::default()),
+        removals: PastRemovals::default(),
     };
     let (mut last_error, mut loss) = (String::new(), Loss::default());
     loop {
@@ -139,7 +138,7 @@ pub async fn follow<F: Future<Output = ()>>(
 async fn publish<F: Future<Output = ()>>(
     link: &ControllerLink,
     metadata: &MetadataCache,
-    apply: &impl Fn(Arc<Image>, Arc<Image>, Changes, Option<PastRemovals>) -> F,
+    apply: &impl Fn(Arc<Image>, Arc<Image>, Changes, PastRemovals) -> F,
     position: &mut Position,
 ) {
     let before = metadata.applied();
@@ -161,7 +160,7 @@ async fn publish<F: Future<Output = ()>>(
         |id: &i32| image.cluster.broker(*id).is_some_and(|b| b.in_controlled_shutdown && !b.fenced);
     let someone_leaves = changes.brokers.iter().any(is_leaving);
     let lacks_leader = has_leaderless_partition(&image, &changes);
-    apply(before, Arc::clone(&image), changes, position.removals.take()).await;
+    apply(before, Arc::clone(&image), changes, std::mem::take(&mut position.removals)).await;
     let end_offset = image.end_offset;
     metadata.set_applied(image);
     link.applied(end_offset);
@@ -186,7 +185,7 @@ async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result
         Read::Snapshot { bytes, end_offset, epoch } => {
             let image = read_snapshot(link, bytes, end_offset)?;
             // A removed replica may have returned in the records that the snapshot skips.
-            position.removals = position.removals.take().map(|_| PastRemovals::default());
+            position.removals = PastRemovals::default();
             position.changes = everything(&position.image, &image);
             (position.image, position.epoch) = (image, epoch);
         }
@@ -257,7 +256,7 @@ async fn with_heartbeat_if_overdue<T>(
 fn apply_batches(
     link: &ControllerLink,
     delta: &mut Delta,
-    removals: &mut Option<PastRemovals>,
+    removals: &mut PastRemovals,
     records: Bytes,
 ) -> Result<Option<i32>, Error> {
     let mut epoch = None;
@@ -284,9 +283,7 @@ fn apply_batches(
             let record = record?;
             if record.offset.0 >= end {
                 let record = decode(record.value)?;
-                if let Some(removals) = removals {
-                    removals.observe(link.identity.node_id, delta.image(), &record);
-                }
+                removals.observe(link.identity.node_id, delta.image(), &record);
                 delta.apply(&record);
             }
         }

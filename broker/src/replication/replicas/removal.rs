@@ -1,5 +1,9 @@
 //! Takes replicas out of service, and deletes their logs or sets them aside.
 //!
+//! A replica that returns starts empty, even if this broker has not seen it leave. Meanwhile, compaction on the other
+//! replicas may have removed tombstones and transaction markers that its former log lacks. Only a partition without a
+//! leader keeps that log, which may be its best copy.
+//!
 //! **Invariant:** a log with records is deleted only if this broker has applied the record that removes its replica.
 
 use std::io;
@@ -16,18 +20,10 @@ use protocol::ids::{Offset, PartitionId};
 use storage::{Authority, LogDir};
 
 use super::Replicas;
-use crate::cluster::past_removals::PastRemovals;
+use crate::cluster::past_removals::{PastRemovals, Removal};
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::partition::Partition;
 use crate::replication::deleted_files;
-
-/// What happens to the log of a removed replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Removal {
-    Delete,
-    /// Unless it has never had a record.
-    SetAside,
-}
 
 impl Removal {
     /// A snapshot also lacks a replica if the controllers have lost the records that created it.
@@ -66,41 +62,68 @@ impl Replicas {
         }
     }
 
+    /// Removes an open log whose replica has left and returned between two images.
+    pub(super) async fn remove_if_returned(
+        &self,
+        before: &Image,
+        image: &Image,
+        id: PartitionId,
+        removals: &PastRemovals,
+    ) {
+        let Some(former) = before.topics.partition(id.topic_id, id.partition) else { return };
+        let Some(current) = image.topics.partition(id.topic_id, id.partition) else { return };
+        let is_added = |it: &metadata::Partition| it.adding.contains(&self.node_id);
+        // A snapshot has no record of the removal.
+        let inferred = (is_added(current) && !is_added(former)).then_some(Removal::SetAside);
+        if let Some(removal) = removals.of_replica(id).or(inferred)
+            && self.is_served_by_others(current)
+            && self.find(id).is_some()
+        {
+            self.remove(image, id.topic_id, &[id.partition], removal).await;
+        }
+    }
+
+    fn is_served_by_others(&self, registered: &metadata::Partition) -> bool {
+        registered.has_leader()
+            && !registered.isr.contains(&self.node_id)
+            && !registered.elr.contains(&self.node_id)
+    }
+
     /// Deletes the logs of replicas that were removed while this broker was down.
     pub(super) async fn delete_removed_logs(&self, image: &Image, removals: &PastRemovals) {
-        for (name, dir) in self.log_dirs.found().into_iter().filter(|(name, _)| removals.has_name(name)) {
+        for (name, dir) in self.log_dirs.found().into_iter().filter(|(name, _)| removals.may_have(name)) {
             let path = dir.files.partition_dir(&name.0, name.1);
-            let job_path = path.clone();
-            let Ok(Ok(log)) = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &job_path)).await else {
+            let Ok(Ok(log)) = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &path)).await else {
                 continue;
             };
             let registered = log.topic_id.and_then(|id| image.topics.partition(id, name.1));
-            let has_returned = registered.is_some_and(|it| it.replicas.contains(&self.node_id));
-            if has_returned || !removals.includes(&name, &log) {
-                continue;
-            }
-            tracing::info!(
-                topic = name.0,
-                partition = name.1,
-                "deleting the log of a replica that was removed while this broker was down"
-            );
+            let is_unneeded = registered.is_none_or(|it| self.is_served_by_others(it));
+            let Some(removal) = removals.of_log(name.1, &log).filter(|_| is_unneeded) else { continue };
             self.log_dirs.take_found(&name.0, name.1, Some(dir.files.directory_id()));
-            let unique = Uuid::from_random(|| self.host.entropy().u128());
-            let job_dir = Arc::clone(&dir);
-            let mark = move |fs: &Fs| {
-                job_dir.files.mark_deleted(fs, &path, (&name.0, name.1), unique, Authority::Metadata)
-            };
-            match dir.disk.run_slow(mark).await {
-                Ok(Ok(log)) => deleted_files::remove_log_later(
-                    &self.host,
-                    &dir,
-                    log,
-                    self.delete_delay(image),
-                    Authority::Metadata,
-                ),
-                Ok(Err(error)) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
-                Err(_) => return,
+            match removal {
+                Removal::Delete => self.delete_unopened(image, &dir, name).await,
+                Removal::SetAside => self.log_dirs.set_stray_aside(&self.host, &dir, name).await,
             }
+        }
+    }
+
+    async fn delete_unopened(&self, image: &Image, dir: &Arc<Dir>, (topic, partition): (String, i32)) {
+        tracing::info!(
+            topic,
+            partition,
+            "deleting the log of a replica that was removed while this broker was down"
+        );
+        let unique = Uuid::from_random(|| self.host.entropy().u128());
+        let job_dir = Arc::clone(dir);
+        let mark = move |fs: &Fs| {
+            let path = job_dir.files.partition_dir(&topic, partition);
+            job_dir.files.mark_deleted(fs, &path, (&topic, partition), unique, Authority::Metadata)
+        };
+        let delay = self.delete_delay(image);
+        match dir.disk.run_slow(mark).await {
+            Ok(Ok(log)) => deleted_files::remove_log_later(&self.host, dir, log, delay, Authority::Metadata),
+            Ok(Err(error)) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
+            Err(_) => {}
         }
     }
 

@@ -107,3 +107,30 @@ fn fetch_again_with_delayed_cleaners(delayed: &[i32]) {
         case.on_disk(11, |fs| ["/data", "/other"].map(|dir| fs.list(Path::new(dir)).unwrap()).concat());
     assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 1, "{names:?}");
 }
+
+#[test]
+fn a_replica_that_has_moved_away_and_back_unseen_fetches_its_log_again() {
+    for restarts in [false, true] {
+        let mut case = Case::with_topic(Layout { brokers: 3, ..Layout::default() }, &[]);
+        case.write(4);
+        let witness = case.places(13)[&0].0.with_file_name("of-the-former-log");
+        let path = witness.clone();
+        case.on_disk(13, move |fs| fs.atomic_write(&path, b"")).unwrap();
+        case.cluster.world.partition(case.cluster.machine(13), case.cluster.machine(1));
+        case.cluster.world.run_for(20 * SECOND);
+        for replicas in [&BROKERS[..2], &BROKERS] {
+            let client = Client::new(case.cluster.world.host(), case.cluster.addresses()[..2].to_vec());
+            let result = case.run(async move { client.reassign((TOPIC, 0), replicas.to_vec()).await });
+            assert_eq!(result, Some(ErrorCode::None));
+        }
+        if restarts {
+            case.cluster.crash(13, CrashKind::Process);
+            case.cluster.restart(13);
+        }
+        case.cluster.world.heal_all();
+        case.cluster.world.run_for(20 * SECOND);
+        case.check();
+        assert!(!case.on_disk(13, move |fs| fs.exists(&witness)), "restarts: {restarts}");
+        assert_eq!(case.counts(13), (0, 0));
+    }
+}
