@@ -13,7 +13,7 @@ use tests::sim::transactions::producer::{Library, Producer};
 use super::*;
 
 const OF_BROKER: i8 = 4;
-/// The replica id that lets a follower answer ListOffsets.
+/// The replica id that lets a follower respond to ListOffsets.
 const ANY_REPLICA: i32 = -2;
 const CHECKPOINTS: (&str, &str) = ("log.flush.offset.checkpoint.interval.ms", "1000");
 const RETENTION_CHECKS: (&str, &str) = ("log.retention.check.interval.ms", "500");
@@ -346,4 +346,33 @@ fn lost_first_records_are_not_skipped_while_their_repair_waits_for_space() {
     let node = case.client.node(12).unwrap();
     let mut response = case.run(async move { node.call(&request).await }).unwrap();
     assert_eq!(response.topics.remove(0).partitions[0].offset, 0);
+}
+
+#[test]
+fn a_lost_marker_does_not_hide_itself_from_a_comparison() {
+    let mut case = three_brokers(&[CHECKPOINTS, ("transaction.state.log.num.partitions", "1")], true);
+    case.write(1);
+    let endpoints = Endpoints::of(&case.cluster);
+    case.run(async move {
+        let mut producer = Producer::init(&endpoints, "p", Library::Librdkafka, RETRY_TIMEOUT).await.unwrap();
+        producer.send(TOPIC, &[(0, vec!["committed".to_owned()])].into()).await.unwrap();
+        producer.end(true).await.unwrap();
+    });
+    case.cluster.world.run_for(SECOND / 4);
+    case.write(24);
+    case.cluster.world.run_for(5 * SECOND);
+    case.lose(12, 2..3);
+    let dir = case.places_in(12, "t-0")[&0].0.parent().unwrap().to_owned();
+    case.shut_down(12);
+    case.on_disk(12, move |fs| {
+        let snapshots = fs.list(&dir).unwrap().into_iter().filter(|name| name.ends_with(".snapshot"));
+        snapshots.for_each(|name| fs.remove_file(&dir.join(name)).unwrap());
+    });
+    case.cluster.run(12);
+    case.cluster.world.run_for(10 * SECOND);
+    let replicas = case.cluster.live_brokers()[&12].replicas.all();
+    let replica = replicas.iter().find(|it| *it.topic == *TOPIC).unwrap();
+    assert_eq!(replica.offsets().last_stable.0, 1);
+    assert_eq!(case.compare(12), [format!("{REPAIRED} 2-2: found only by a comparison with broker 11")]);
+    assert_eq!(replica.offsets().last_stable.0, 27);
 }

@@ -185,7 +185,37 @@ impl Comparison<'_> {
             }
             from = own.offsets.end;
         }
+        for other in others.iter_mut().filter(|other| other.failure.is_none()) {
+            match self.find_lost_markers(other).await {
+                Ok(()) => {}
+                Err(Interruption::Other(why)) => other.failure = Some(why),
+                Err(Interruption::Stop(stop)) => return Err(stop),
+            }
+        }
         Ok(Walk { others, keys })
+    }
+
+    /// Compaction stops at an open transaction. So one that begins in the compacted part has lost its marker, and would
+    /// hide the rest of the log from the walk.
+    async fn find_lost_markers(&mut self, other: &mut Other) -> Result<(), Interruption> {
+        let cleaned_to = self.partition.checkpoint().cleaned_to;
+        let own = self.partition.offsets();
+        let end = cleaned_to.min(own.high_watermark.0);
+        let mut from = own.last_stable.0;
+        while from < end {
+            let (offsets, listed) = self.summary_of(other, LIST_RECORDS, from..end).await?;
+            if offsets.end <= from {
+                break;
+            }
+            for marker in RecordSum::decode(&listed).iter().filter(|it| it.kind == RecordKind::Marker) {
+                if self.partition.gap_at(marker.offset).await?.is_some() {
+                    add_offset(&mut other.lacked, marker.offset);
+                    other.lacks_only_aborted = false;
+                }
+            }
+            from = offsets.end;
+        }
+        Ok(())
     }
 
     async fn compare_digests(
