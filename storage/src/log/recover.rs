@@ -212,7 +212,7 @@ fn read_batches(
     fs: &Fs,
     segment: &mut Segment,
     start: Cursor,
-    Place { durable_end: flushed_end, gaps_end, was_truncated, .. }: Place<'_>,
+    Place { durable_end: flushed_end, recovery_point, gaps_end, was_truncated, .. }: Place<'_>,
     Epochs { rebuilt, stored }: &mut Epochs<'_>,
     config: &LogConfig,
 ) -> io::Result<(bool, i64)> {
@@ -223,7 +223,9 @@ fn read_batches(
     extent.known.clear();
     segment.restart_at(fs, start.position, start.next_offset)?;
     let mut checker = Checker::new(&extent, start, READ_BYTES)?;
-    (checker.epochs, checker.epochs_end) = (stored.as_slice(), flushed_end);
+    checker.epochs = stored.as_slice();
+    // A missing `.unflushed` file does not show that the list has the latest epochs.
+    checker.epochs_end = stored.last().map_or(0, |(_, start)| *start).max(recovery_point).min(flushed_end);
     checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX && !was_truncated);
     loop {
         let step = if segment.end_offset < flushed_end {

@@ -563,3 +563,22 @@ fn a_lost_end_that_begins_a_leader_epoch_is_repaired_without_the_leader_epochs()
         repair(fs, &mut log, &mut source);
     });
 }
+
+#[test]
+fn a_lost_unflushed_file_does_not_turn_a_new_leader_epoch_into_damage() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        append(&mut log, fs, &batch(0, 1, 5), &config);
+        log.flush(fs).expect("flushed");
+        log.append_as_leader(fs, &batch(1, 1, 5), LeaderEpoch(1), &AppendRules::default(), &config)
+            .expect("appended");
+        log.roll(fs).expect("rolled");
+        fs.remove_file(&log.dir().join(format!("{:020}.unflushed", 2))).expect("removed");
+        drop(log);
+        let log =
+            Log::open(fs, &LogFiles { recovery_point: 1, ..files(false) }, &config, 0).expect("it opens");
+        assert_eq!(log.damage(), []);
+        assert_eq!(log.leader_epochs(), [(0, 0), (1, 1)]);
+    });
+}
