@@ -38,14 +38,15 @@ impl Chaos {
         if !self.cluster.is_tiered() {
             self.check_descriptors()?;
         }
+        let mut harms = Vec::new();
         for damage in [Damage::None, Damage::DerivedFiles, Damage::DerivedFiles] {
-            let harms = self.restart_all(damage);
+            harms = self.restart_all(damage, &harms);
             let checked = self.audit().and_then(|()| self.check_no_alarm());
             checked.map_err(|fault| format!("{fault}, after a restart with the damage {harms:?}"))?;
         }
         if self.cluster.brokers.len() > 1 {
             let victim = self.a_broker();
-            let harms = self.restart_all(Damage::SegmentsOf(victim));
+            let harms = self.restart_all(Damage::SegmentsOf(victim), &harms);
             // The manual leaves a damaged offset to the operator if only one other replica still has its record.
             if !self.verify(victim).iter().any(|found| found.detail.ends_with("has other offsets")) {
                 self.audit()
@@ -83,6 +84,7 @@ impl Chaos {
                 findings.extend(partitions.flat_map(|it| it.damage));
             }
         }
+        tracing::debug!(?findings, "verified {id}");
         findings
     }
 
@@ -114,7 +116,7 @@ impl Chaos {
     }
 
     /// Returns the damage that it has done meanwhile.
-    fn restart_all(&mut self, damage: Damage) -> Vec<String> {
+    fn restart_all(&mut self, damage: Damage, earlier: &[String]) -> Vec<String> {
         let ids: Vec<i32> = self.cluster.machines().map(|(id, _)| *id).collect();
         let is_clean = self.below(2) == 0;
         tracing::info!(is_clean, "{:?} all nodes restart", self.cluster.world.now());
@@ -128,22 +130,25 @@ impl Chaos {
         let mut harms = Vec::new();
         for (id, _) in &self.cluster.brokers {
             let mut logs = self.on_disk(*id, logs_of_life);
-            let harm = match damage {
-                Damage::DerivedFiles => harm_each_log,
+            match damage {
+                Damage::DerivedFiles => {}
                 Damage::SegmentsOf(victim) if victim == *id => {
                     // The manual says that one other replica cannot prove which records a compacted log has lost.
                     logs.retain(|log| self.replica_count(log) > 2);
-                    harm_segments
                 }
                 _ => continue,
-            };
+            }
             let random = Random::new(self.cluster.world.random());
-            harms.extend(
-                self.on_disk(*id, move |fs| harm(fs, &logs, random))
-                    .iter()
-                    .map(|harm| format!("{id}: {harm}")),
-            );
+            let prefix = format!("{id}: FlippedBit ");
+            let flipped =
+                Vec::from_iter(earlier.iter().filter_map(|it| it.strip_prefix(&prefix)).map(str::to_owned));
+            let harm = move |fs: &Fs| match damage {
+                Damage::DerivedFiles => harm_each_log(fs, &logs, &flipped, random),
+                _ => harm_segments(fs, &logs, random),
+            };
+            harms.extend(self.on_disk(*id, harm).iter().map(|harm| format!("{id}: {harm}")));
         }
+        harms.iter().for_each(|harm| tracing::debug!("harm on {harm}"));
         ids.iter().for_each(|id| self.cluster.run(*id));
         // Retention runs in this time.
         self.let_pass(3 * SECOND);
@@ -178,7 +183,7 @@ fn logs_of_life(fs: &Fs) -> Vec<String> {
 }
 
 /// Harms all files of one type in each log, other than segments. No repair and no second copy is then needed.
-fn harm_each_log(fs: &Fs, logs: &[String], mut random: Random) -> Vec<String> {
+fn harm_each_log(fs: &Fs, logs: &[String], flipped: &[String], mut random: Random) -> Vec<String> {
     let mut harms = Vec::new();
     for log in logs {
         let mut files = harm::read_files(fs, Path::new(&log));
@@ -188,6 +193,10 @@ fn harm_each_log(fs: &Fs, logs: &[String], mut random: Random) -> Vec<String> {
         let chosen = types.iter().nth(random.below(types.len().max(1)));
         for (path, content) in files.iter().filter(|(path, _)| Some(&harm::file_type(path)) == chosen) {
             let harm = Harm::choose(&mut random, &[(path.clone(), content.clone())].into(), &Files::new());
+            // If both fields of an entry change, it looks exactly like the entry of a lost batch.
+            if path.ends_with(".timeindex") && flipped.contains(path) {
+                continue;
+            }
             harm.apply(fs);
             harms.push(format!("{:?} {path}", harm.kind));
         }

@@ -22,7 +22,7 @@ const TASK_VARIATION_MAX: usize = 8;
 const IDLE_TIME_MAX: Duration = Duration::from_mins(11);
 /// The tasks that wait for these settings.
 pub(super) const WAITING_TASKS: &[&str] =
-    &["wire connection", "wire client", "remove segments", "remove log"];
+    &["wire connection", "wire client", "controller broker connection", "remove segments", "remove log"];
 /// By default, a follower removes deleted segments a minute after its next retention check, which runs every five.
 const REMOVAL_DELAY_MAX: Duration = Duration::from_mins(7);
 const LOG_DIRS: [&str; 2] = ["/data", "/other"];

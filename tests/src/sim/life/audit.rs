@@ -20,6 +20,7 @@ impl Topic {
         for _ in 1..ATTEMPTS {
             match self.audit_once().await {
                 Err(fault) if !fault.starts_with(UNEXPECTED) => {
+                    tracing::debug!("the audit of {} is repeated: {fault}", self.name);
                     self.client.pause(Duration::from_secs(1)).await
                 }
                 // A consumer has already got the wrong record, even if other sizes of fetches hide it.
@@ -96,6 +97,16 @@ impl Topic {
             }
             if fetched.next >= fetched.end {
                 return Ok((contents, timestamps));
+            }
+            if fetched.next == read.offset {
+                tracing::debug!(
+                    broker,
+                    read.partition,
+                    read.offset,
+                    fetched.end,
+                    "a fetch of {} was empty",
+                    self.name
+                );
             }
             read.offset = fetched.next;
         }
