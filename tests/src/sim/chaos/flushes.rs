@@ -25,7 +25,8 @@ impl Chaos {
         self.on_disk(id, move |fs| {
             logs.iter().find_map(|(path, flushed)| {
                 let log = LogDir::summarize(fs, path).ok().filter(|log| log.topic_id == flushed.topic_id)?;
-                (log.end_offset < flushed.recovery_point).then(|| {
+                // The recovery point also passes deleted records, which need no flush.
+                (log.end_offset.max(flushed.log_start_offset) < flushed.recovery_point).then(|| {
                     format!(
                         "flushed records are lost: {} on {id} is {log:?} after {flushed:?}",
                         path.display()
