@@ -19,6 +19,7 @@
 //! | a record of an aborted transaction | never |
 //! | a transaction marker | while a batch of its transaction remains, and then like a tombstone |
 //! | the last batch of a producer or of the log | at least as an empty batch, for the next sequence number or offset |
+//! | the first batch of a leader epoch after 0 | at least as an empty batch. A new replica learns from it where the previous epoch ends, and as a leader tells diverged followers |
 //!
 //! **Invariant:** the cleaner only reads the log. A failed or cancelled cleaning leaves only files in its own
 //! directory.
@@ -152,6 +153,8 @@ pub struct Cleaning {
     known_to: i64,
     is_known: bool,
     survivors: Survivors,
+    /// The leader epoch of the batch that step 2 has read last.
+    previous_epoch: i32,
     output: Option<Output>,
     stats: CleaningStats,
 }
@@ -181,6 +184,7 @@ impl Cleaning {
             known_to: plan.first_dirty,
             is_known: false,
             survivors: Survivors::new(plan.first_dirty..end.max(plan.first_dirty)),
+            previous_epoch: 0,
             output: None,
             stats: CleaningStats::default(),
             plan,
@@ -299,6 +303,8 @@ impl Cleaning {
             Item::Batch(header, payload) => {
                 let is_last = is_last_of_producer(&self.plan.producers, &header)
                     || self.plan.last_kept_end == Some(header.next_offset().0);
+                let begins_epoch = header.leader_epoch.0 > self.previous_epoch;
+                self.previous_epoch = header.leader_epoch.0;
                 let is_over = payload.is_none();
                 let payload = payload.unwrap_or_default();
                 let left = if header.is_control() {
@@ -314,13 +320,15 @@ impl Cleaning {
                     let now_ms = self.plan.now_ms;
                     left_of_records(&header, payload, &self.newest, known_to, now_ms, &self.rules)?
                 };
-                // A retained batch that was already empty is unchanged.
-                let left = if is_last && header.record_count == 0 { Retained::All } else { left };
+                let left = match left {
+                    Retained::None if is_last => replaced(&header, header.emptied()),
+                    Retained::None if begins_epoch => replaced(&header, without_producer(&header)),
+                    left => left,
+                };
                 output.is_changed |= left != Retained::All;
                 match left {
                     Retained::All => output.push(&header, payload),
                     Retained::Some(batch) => output.push(&batch.header, &batch.payload),
-                    Retained::None if is_last => output.push(&header.emptied(), &[]),
                     Retained::None => {}
                 }
                 if output.buffer.len() >= WRITE_BYTES {
@@ -464,6 +472,19 @@ fn is_last_of_producer(producers: &BTreeMap<i64, ProducerEnd>, header: &BatchHea
             header.base_offset.0 >= if header.is_control() { *marker } else { *batch }
         }
     })
+}
+
+fn replaced(header: &BatchHeader, empty: BatchHeader) -> Retained {
+    if empty == *header {
+        return Retained::All;
+    }
+    Retained::Some(Batch { header: empty, payload: Bytes::new() })
+}
+
+/// An empty batch that keeps no producer or transaction alive.
+fn without_producer(header: &BatchHeader) -> BatchHeader {
+    let empty = Batch::empty(header.base_offset.0..header.next_offset().0).header;
+    BatchHeader { leader_epoch: header.leader_epoch, max_timestamp: header.max_timestamp, ..empty }.emptied()
 }
 
 fn left_of_marker(

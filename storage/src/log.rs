@@ -323,6 +323,16 @@ impl Log {
         self.leader_epochs.end_of(epoch, self.log_end_offset).map(|(e, o)| (e, Offset(o)))
     }
 
+    /// Like `end_of_leader_epoch`, but only as far as another replica can rely on it. If the log start has moved into a
+    /// gap that compaction left, the first listed epoch may have begun anywhere before its first batch.
+    pub fn certain_end_of_leader_epoch(&self, epoch: i32) -> Option<(i32, Offset)> {
+        let (found, end) = self.end_of_leader_epoch(epoch)?;
+        let follows_unknown_gap = self.log_start_offset > 0
+            && self.leader_epochs.epoch_of(end.0 - 1).is_none()
+            && end.0 <= self.landmarks.gaps_end();
+        Some((found, if follows_unknown_gap { end.min(self.local_log_start_offset()) } else { end }))
+    }
+
     /// Starts a leader epoch at the log end. The next flush writes it to disk; see `leader_epochs`.
     ///
     /// # Errors

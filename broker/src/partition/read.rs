@@ -300,8 +300,11 @@ impl Partition {
         };
         let mut fetched = Fetched::nothing(offsets);
         if request.last_fetched_epoch >= 0 {
-            let (epoch, end) =
-                log.end_of_leader_epoch(request.last_fetched_epoch).ok_or(ReadError::OutOfRange)?;
+            let end = match request.follower {
+                Some(_) => log.certain_end_of_leader_epoch(request.last_fetched_epoch),
+                None => log.end_of_leader_epoch(request.last_fetched_epoch),
+            };
+            let (epoch, end) = end.ok_or(ReadError::OutOfRange)?;
             if request.last_fetched_epoch > log.latest_leader_epoch().unwrap_or(-1) {
                 return Err(ReadError::OutOfRange);
             }

@@ -252,7 +252,7 @@ fn key_of(record: &Record) -> u64 {
 }
 
 /// Every readable batch with its records.
-fn read_records(fs: &Fs, log: &mut Log) -> io::Result<Vec<(Batch, Vec<Record>)>> {
+pub(super) fn read_records(fs: &Fs, log: &mut Log) -> io::Result<Vec<(Batch, Vec<Record>)>> {
     let batches = read_all(fs, log)?.into_iter().map(|bytes| {
         let batch = Batch::read(&bytes).expect("a sound batch");
         let records = batch.records(1 << 20).expect("sound").map(|record| record.expect("sound")).collect();

@@ -219,3 +219,47 @@ fn records_that_replace_cleaned_ones_do_not_count_as_cleaned() {
         assert_eq!(log.cleaned_to(), Offset(0));
     });
 }
+
+/// A new replica of a compacted log with one key, whose leader epochs 0 to 3 each have 100 records.
+fn copy_of_compacted_log(fs: &Fs, start: Offset) -> Log {
+    let config = small_segments();
+    let mut log = open(fs, false, &config);
+    for tag in 0..400 {
+        let epoch = LeaderEpoch(tag as i32 / 100);
+        log.append_as_leader(fs, &keyed("k", tag), epoch, &AppendRules::default(), &config)
+            .expect("appended");
+        if tag % 130 == 0 {
+            clean(&mut log, fs, &config).expect("cleaned");
+        }
+    }
+    assert!(values(&mut log, fs, 0).len() < 100);
+    let files = LogFiles { dir: PathBuf::from("/d/copy-0"), ..files(false) };
+    let mut copy = Log::open(fs, &files, &config, 0).expect("it opens");
+    copy.truncate_fully_and_start_at(fs, start, crate::Authority::LogStart).expect("restarted");
+    for (batch, _) in super::cleaning::read_records(fs, &mut log).expect("read") {
+        if batch.header.base_offset >= start {
+            copy.append_as_follower(fs, batch.to_bytes(), LeaderEpoch(3), 0, &config).expect("copied");
+        }
+    }
+    copy
+}
+
+/// Otherwise it would let a former leader keep records that were never committed.
+#[test]
+fn a_copy_of_a_compacted_log_knows_where_each_epoch_ends() {
+    on_disk(|fs| {
+        let copy = copy_of_compacted_log(fs, Offset::ZERO);
+        for (epoch, end) in [(0, 100), (1, 200), (2, 300), (3, 400)] {
+            assert_eq!(copy.certain_end_of_leader_epoch(epoch), Some((epoch, Offset(end))));
+        }
+    });
+}
+
+#[test]
+fn a_copy_that_starts_in_a_gap_confirms_no_record_of_that_gap() {
+    on_disk(|fs| {
+        let copy = copy_of_compacted_log(fs, Offset(110));
+        assert_eq!(copy.certain_end_of_leader_epoch(0), Some((0, Offset(110))));
+        assert_eq!(copy.certain_end_of_leader_epoch(2), Some((2, Offset(300))));
+    });
+}
