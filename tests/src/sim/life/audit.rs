@@ -78,6 +78,8 @@ impl Topic {
     /// Also returns the timestamp of each offset.
     async fn read(&self, broker: i32, mut read: Read) -> Result<(Contents, BTreeMap<i64, i64>), ErrorCode> {
         let node = self.client.node(broker).expect("a replica is on a broker");
+        // A follower relays a read below its own start. The result would mix two logs that compact at their own pace.
+        read.offset = read.offset.max(requests::own_log_start(&node, (self.name, read.partition)).await?);
         let mut contents = Contents { start: read.offset, ..Contents::default() };
         let mut timestamps = BTreeMap::new();
         let text = |bytes: bytes::Bytes| String::from_utf8_lossy(&bytes).into_owned();

@@ -97,6 +97,21 @@ pub async fn fetch(node: &Node, read: Read) -> Result<Fetched, ErrorCode> {
 
 pub async fn list_offset(
     node: &Node,
+    partition: (&str, i32),
+    timestamp: i64,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+    list_offset_as(-1, node, partition, timestamp).await
+}
+
+/// The log start of any replica.
+pub async fn own_log_start(node: &Node, partition: (&str, i32)) -> Result<i64, ErrorCode> {
+    const DEBUGGING_REPLICA_ID: i32 = -2;
+    Ok(list_offset_as(DEBUGGING_REPLICA_ID, node, partition, EARLIEST).await?.offset)
+}
+
+async fn list_offset_as(
+    replica_id: i32,
+    node: &Node,
     (topic, partition_index): (&str, i32),
     timestamp: i64,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
@@ -104,7 +119,7 @@ pub async fn list_offset(
         ListOffsetsPartition { partition_index, timestamp, current_leader_epoch: -1, ..Default::default() };
     let topics =
         vec![ListOffsetsTopic { name: topic.into(), partitions: vec![partition], ..Default::default() }];
-    let request = ListOffsetsRequest { replica_id: -1, topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let request = ListOffsetsRequest { replica_id, topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
     let found = call(node, &request).await?.topics.remove(0).partitions.remove(0);
     checked(found.error_code).map(|()| found)
 }
