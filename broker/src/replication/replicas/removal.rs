@@ -99,6 +99,12 @@ impl Replicas {
             let registered = log.topic_id.and_then(|id| image.topics.partition(id, name.1));
             let is_unneeded = registered.is_none_or(|it| self.is_served_by_others(it));
             let Some(removal) = removals.of_log(name.1, &log).filter(|_| is_unneeded) else { continue };
+            if removal == Removal::SetAside
+                && registered.is_none_or(|it| !it.replicas.contains(&self.node_id))
+            {
+                // No new log needs its name, so it is renamed with the other strays, when no checkpoint names it.
+                continue;
+            }
             self.log_dirs.take_found(&name.0, name.1, Some(dir.files.directory_id()));
             match removal {
                 Removal::Delete => self.delete_unopened(image, &dir, name).await,
