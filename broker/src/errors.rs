@@ -61,9 +61,7 @@ impl Coded for AppendError {
     fn code(&self) -> ErrorCode {
         match self {
             AppendError::Leader(error) => error.code(),
-            // A retry cannot succeed, so the producer gets an error that it does not retry.
-            AppendError::Mirrored { .. } | AppendError::IdlePartition => ErrorCode::PolicyViolation,
-            AppendError::ClosedShard { .. } => ErrorCode::FencedLeaderEpoch,
+            AppendError::Refused(refusal) => refusal.code(),
             AppendError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             AppendError::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::Log(error) => error.code(),

@@ -23,6 +23,7 @@ mod error;
 mod fetch;
 mod fetchers;
 mod groups;
+pub mod local_copy;
 mod log_start;
 mod pair_ends;
 mod partner;

@@ -45,7 +45,6 @@ pub(crate) use self::routing::Route;
 use self::run_order::RunOrder;
 use self::transfer::Health;
 use crate::metrics::parcels::ParcelMetrics;
-use crate::partition::Carried;
 use crate::replication::local_logs::LocalLogs;
 use crate::replication::peers::Peers;
 use crate::settings::parcels::ParcelSettings;
@@ -110,6 +109,13 @@ struct Contents {
     /// Set when the batch may be appended. Its value is None if no other broker holds the batch.
     delivered: OnceLock<Option<Carried>>,
     _memory: Reservation,
+}
+
+/// The place of a batch in a parcel, and the brokers that hold that parcel.
+struct Carried {
+    parcel: i64,
+    index: i32,
+    holders: Arc<[i32]>,
 }
 
 /// A validated batch of a producer.

@@ -15,25 +15,24 @@
 
 mod admin;
 mod append;
-mod carried;
 mod checkpoint;
 mod cleaning;
 pub mod comparison;
+mod copy;
 mod damage;
-mod entry;
 mod failure;
 mod flushing;
 mod follower;
+mod follower_commits;
 mod followers;
 mod isr;
 mod listing;
 mod measure;
-mod mirrored;
 mod offset_lookup;
-mod paired;
 mod patches;
 mod read;
 pub mod read_set;
+mod references;
 mod relocation;
 mod remote_reads;
 mod role;
@@ -62,19 +61,18 @@ use crate::settings::broken::Broken;
 
 pub use admin::{DeleteRecordsError, ReplayError};
 pub use append::{AppendError, AppendRequest, CommitWait};
-pub use carried::Carried;
 pub use cleaning::{Cleaned, CleaningPace};
+pub use copy::{CopyStatus, ForwardedProduce, LockedCopy};
 pub use damage::{CHECK_STEP_BYTES, DamageByDir, Suspect};
 pub use flushing::RequiredFlush;
 pub use follower::{FollowError, Position, Replicated};
 pub use followers::FollowerFetch;
 pub use isr::{IsrChange, IsrOutcome};
 pub use measure::{LogMeasure, Measure, RecordSpan, Rest, Survey, Unread};
-pub use mirrored::{ForwardedProduce, MirrorError, MirrorPosition, MirroredRecords};
 pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
-pub use paired::SavedEnd;
 pub use patches::PatchError;
 pub use read::{Fetched, LeaderError, ReadError, ReadRequest, Tier};
+pub use references::Holders;
 pub use relocation::{LogCopy, Relocated, RelocationError};
 pub use role::{Registration, Role};
 pub use settings::CachedSettings;
@@ -158,10 +156,10 @@ struct State {
     cleanup: cleaning::Cleanup,
     damages: damage::Damages,
     comparisons: comparison::Comparisons,
-    copy: mirrored::CopyFlow,
+    copy: copy::CopyFlow,
     tiers: tiers::Tiers,
     waiters: Waiters,
-    recent: carried::RecentBatches,
+    recent: references::RecentBatches,
     measured: LogMeasure,
     traffic: traffic::Traffic,
 }
@@ -224,10 +222,10 @@ impl Partition {
             cleanup: cleaning::Cleanup::new(&mut log),
             damages: damage::Damages::default(),
             comparisons: comparison::Comparisons::default(),
-            copy: mirrored::CopyFlow::default(),
+            copy: copy::CopyFlow::default(),
             tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),
-            recent: carried::RecentBatches::default(),
+            recent: references::RecentBatches::default(),
             measured: LogMeasure::default(),
             traffic: traffic::Traffic::new(now),
         };
@@ -260,7 +258,7 @@ impl Partition {
     }
 
     /// Runs a short disk job that may write. It must hold the lock of the log while it uses files.
-    async fn run<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
@@ -268,11 +266,20 @@ impl Partition {
     }
 
     /// Like `run`, for a job that may take long or sync.
-    async fn run_slow<T: Send + 'static>(
+    pub async fn run_slow<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
         self.place().disk.run_slow_in(&self.lane, job).await
+    }
+
+    /// Reads a value that the log has in memory.
+    pub async fn query_log<T: Send + 'static>(
+        self: &Arc<Self>,
+        query: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        let partition = Arc::clone(self);
+        self.disk().read(move |_| query(&partition.log())).await
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

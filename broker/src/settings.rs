@@ -10,3 +10,5 @@ pub mod tiering;
 pub mod topic_settings;
 pub mod validation;
 pub mod volume_grower;
+pub mod write_policy;
+pub mod write_switch;

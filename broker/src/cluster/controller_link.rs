@@ -5,7 +5,7 @@
 //!   follow     Fetch, FetchSnapshot      (long polls; responses name the active controller)
 //!   isr        AlterPartition            (commits wait for it)
 //!   forward    Envelope
-//!   own        AllocateProducerIds, AssignReplicasToDirs, topics of mirrors
+//!   own        AllocateProducerIds, AssignReplicasToDirs, copied topics
 //! ```
 //!
 //! Each purpose has its own connection, because responses arrive in request order. All go to the controller that is

@@ -7,7 +7,7 @@
 //! **Invariant:** images only get newer. A request reads one image from start to end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
@@ -17,6 +17,7 @@ use security::Rate;
 use tokio::sync::watch;
 
 use crate::cluster::deleted_topics::DeletedTopics;
+use crate::settings::write_switch::WriteSwitch;
 
 #[derive(Debug)]
 pub struct MetadataCache {
@@ -25,10 +26,7 @@ pub struct MetadataCache {
     applied: watch::Sender<Arc<Image>>,
     /// Every request reads this, so it must not need the lock of the image.
     has_request_time_quotas: AtomicBool,
-    /// The promotion under which this cluster accepts writes: 0 if it does not, and the maximum without a pair.
-    writable_promotion: AtomicU32,
-    /// A promotion of the partner that the controller may not know yet, or else 1.
-    required_promotion: AtomicU32,
+    pub write_switch: WriteSwitch,
     confirmed_ms: AtomicI64,
     deleted_topics: DeletedTopics,
     authorizer: Arc<Authorizer>,
@@ -41,8 +39,7 @@ impl Default for MetadataCache {
             published: watch::Sender::new(Arc::clone(&nothing)),
             applied: watch::Sender::new(nothing),
             has_request_time_quotas: AtomicBool::new(false),
-            writable_promotion: AtomicU32::new(u32::MAX),
-            required_promotion: AtomicU32::new(1),
+            write_switch: WriteSwitch::default(),
             confirmed_ms: AtomicI64::new(0),
             deleted_topics: DeletedTopics::default(),
             authorizer: Arc::default(),
@@ -86,27 +83,13 @@ impl MetadataCache {
         self.deleted_topics.add(deleted);
         let limits_time = image.client_quotas.has_key(Rate::RequestPercentage.key());
         self.has_request_time_quotas.store(limits_time, Ordering::Relaxed);
-        self.writable_promotion.fetch_min(writable_promotion(&image), Ordering::SeqCst);
+        self.write_switch.note_published(&image);
         self.published.send_replace(image);
     }
 
     pub fn set_applied(&self, image: Arc<Image>) {
-        if image.configs.pair().is_none() {
-            self.required_promotion.store(1, Ordering::SeqCst);
-        }
-        self.writable_promotion.store(writable_promotion(&image), Ordering::SeqCst);
+        self.write_switch.note_applied(&image);
         self.applied.send_replace(image);
-    }
-
-    /// False unless this cluster is unpaired or the primary. After a promotion, the replicas get their new leader
-    /// epochs first.
-    pub fn accepts_writes(&self) -> bool {
-        self.writable_promotion.load(Ordering::SeqCst) >= self.required_promotion.load(Ordering::SeqCst)
-    }
-
-    /// Stops writes under earlier promotions, also without a controller.
-    pub(crate) fn note_promotion(&self, promotion: u32) {
-        self.required_promotion.fetch_max(promotion, Ordering::SeqCst);
     }
 
     /// The applied image has all changes that were made before this time. A broker that is cut off from the controllers
@@ -146,10 +129,6 @@ impl MetadataCache {
         let found = clock.timeout_at(deadline, applied.wait_for(is_there)).await;
         matches!(found, Ok(Ok(_)))
     }
-}
-
-fn writable_promotion(image: &Image) -> u32 {
-    image.configs.pair().map_or(u32::MAX, |pair| if pair.phase.accepts_writes() { pair.promotion } else { 0 })
 }
 
 impl security::Metadata for MetadataCache {

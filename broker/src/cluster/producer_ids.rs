@@ -13,7 +13,7 @@ use protocol::messages::AllocateProducerIdsRequest;
 
 use crate::cluster::controller_link::ControllerLink;
 
-/// A cluster switches to another id range when it gets a mirror. The rest of an older block could collide with the
+/// A cluster switches to another id range when it copies another. The rest of an older block could collide with the
 /// source's ids.
 const LEAP: i64 = 1 << 20;
 

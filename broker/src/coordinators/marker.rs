@@ -36,8 +36,8 @@ impl Marker {
             now_ms,
             requires_min_isr: true,
             leader_epoch: None,
-            expected_offset: None,
-            stream_shard: None,
+            conditions: Default::default(),
+            holders: None,
         }
     }
 }

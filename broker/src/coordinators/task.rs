@@ -285,8 +285,8 @@ impl<K: Kind> ShardTask<K> {
                 now_ms: time.latest_ms,
                 requires_min_isr: true,
                 leader_epoch: Some(LeaderEpoch(self.shard.leader_epoch)),
-                expected_offset: None,
-                stream_shard: None,
+                conditions: Default::default(),
+                holders: None,
             };
             match self.shard.partition.append_as_leader(request).await {
                 Ok((appended, _)) => *last_offset = appended.last_offset,
@@ -306,11 +306,9 @@ impl<K: Kind> ShardTask<K> {
         }
         match error {
             AppendError::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
-            AppendError::Leader(_)
-            | AppendError::ClosedShard { .. }
-            | AppendError::IdlePartition
-            | AppendError::Mirrored { .. }
-            | AppendError::UnexpectedOffset { .. } => ErrorCode::NotCoordinator,
+            AppendError::Leader(_) | AppendError::Refused(_) | AppendError::UnexpectedOffset { .. } => {
+                ErrorCode::NotCoordinator
+            }
             AppendError::Flush(_) | AppendError::Disk(_) | AppendError::Log(_) => ErrorCode::NotCoordinator,
         }
     }

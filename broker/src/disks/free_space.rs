@@ -1,7 +1,7 @@
 //! The free bytes and inodes of a log dir, and who may still use them (`weir.log.dir.reserve.bytes`).
 //!
 //! ```text
-//!   below the reserve   space is low: producers, mirrors, moves and the followers of user topics stop
+//!   below the reserve   space is low: producers, copies, moves and the followers of user topics stop
 //!   below 1/2 of it     no logs are created for user topics
 //!   below 1/4           compaction of user topics stops; it may use the reserve only if space was already low
 //!   below 1/8           internal topics stop, and their coordinators move to other brokers

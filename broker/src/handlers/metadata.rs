@@ -235,7 +235,7 @@ impl ResponseBuilder<'_> {
                 return refused(ErrorCode::TopicAuthorizationFailed);
             }
             // Neither a restore nor a mirror overwrites a topic.
-            let is_open = self.broker.metadata.accepts_writes() && !self.broker.groups.awaits_restore();
+            let is_open = self.broker.metadata.write_switch.is_on() && !self.broker.groups.awaits_restore();
             if topic_view::is_internal(name) || is_open {
                 missing.push(name.clone());
             }

@@ -16,7 +16,7 @@ use wire::client::{ClusterError, Node};
 use crate::broker::Broker;
 use crate::cluster::auto_creation::Requester;
 use crate::coordinators::{locate, response_of};
-use crate::partition::{MirrorError, SavedEnd};
+use crate::mirrors::local_copy::{self, MirrorError, SavedEnd};
 
 const TOPIC: InternalTopic = InternalTopic::TransactionState;
 const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
@@ -130,8 +130,9 @@ impl Broker {
                 .id(&cut.topic)
                 .map(|topic_id| PartitionId { topic_id, partition: cut.partition });
             let Some(partition) = id.and_then(|id| self.replicas.find(id)) else { continue };
-            let Some((_, leader_epoch)) = partition.led_copy() else { continue };
-            let epochs = partition.epoch_starts().await.map_err(MirrorError::from)?;
+            let Some((_, leader_epoch)) = local_copy::mirror_of(&partition) else { continue };
+            let epochs =
+                partition.query_log(|log| log.leader_epochs().to_vec()).await.map_err(MirrorError::from)?;
             let has_new_markers = epochs.iter().any(|(epoch, start)| *epoch >= floor && *start == cut.from);
             if partition.offsets().log_end.0 > cut.from && !has_new_markers {
                 let saved = SavedEnd {
@@ -140,7 +141,7 @@ impl Broker {
                     end: Offset(cut.end),
                     commits: cut.commits.clone(),
                 };
-                partition.cut_saved(saved, self.host.clock().latest_ms()).await?;
+                local_copy::cut_saved(&partition, saved, self.host.clock().latest_ms()).await?;
             }
         }
         let waiting = self.replicas.all().into_iter().find(|partition| partition.awaits_followers());

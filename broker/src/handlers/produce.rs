@@ -20,7 +20,7 @@ use bytes::Bytes;
 use host::Instant;
 use metadata::Image;
 use protocol::batch::{self, BatchHeader};
-use protocol::ids::{Offset, PartitionId};
+use protocol::ids::PartitionId;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -40,7 +40,8 @@ use crate::errors::Coded;
 use crate::metrics::Held;
 use crate::partition::waiters::Commit;
 use crate::partition::{AppendError, AppendRequest, CommitWait, Partition, RequiredFlush};
-use crate::settings::topic_settings::{CopyEnd, TopicSettings};
+use crate::settings::topic_settings::TopicSettings;
+use crate::settings::write_policy::{CopyEnd, WriteConditions, WriteRefusal};
 
 /// The valid values: all in-sync replicas (-1), none (0), the leader (1).
 const ACKS: std::ops::RangeInclusive<i16> = -1..=1;
@@ -269,7 +270,7 @@ fn is_transactional(records: &[u8]) -> bool {
 
 /// Whether a batch for a copy may go to the source of its mirror.
 fn may_forward(settings: &TopicSettings, data: &PartitionProduceData, records: &[u8]) -> bool {
-    settings.copy_end != CopyEnd::Returned && data.expected_offset == -1 && !is_transactional(records)
+    settings.writes.copy_end != CopyEnd::Returned && data.expected_offset == -1 && !is_transactional(records)
 }
 
 fn topic_response(
@@ -356,7 +357,9 @@ impl Produce<'_> {
         }
         let id = PartitionId { topic_id: topic.id, partition: index };
         match (self.broker.replicas.find(id), topic.partition(index)) {
-            (Some(partition), Some(_)) if self.is_stopped && self.settings(&partition).phase.is_some() => {
+            (Some(partition), Some(_))
+                if self.is_stopped && self.settings(&partition).writes.phase.is_some() =>
+            {
                 Err(ErrorCode::NotLeaderOrFollower)
             }
             (Some(partition), Some(_)) => Ok(partition),
@@ -383,7 +386,7 @@ impl Produce<'_> {
             return explained(index, (ErrorCode::KafkaStorageError, Some(why)));
         }
         let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
-        let mirror = settings.mirror.as_ref().filter(|_| may_forward(&settings, data, &records));
+        let mirror = settings.writes.mirror.as_ref().filter(|_| may_forward(&settings, data, &records));
         let forwarder = mirror.and_then(|mirror| self.broker.mirrors.producer(mirror));
         // The source validates a forwarded batch. The box keeps the future of other requests small.
         let validation = settings.validation.as_ref().filter(|_| forwarder.is_none());
@@ -419,8 +422,8 @@ impl Produce<'_> {
             now_ms: rules.now_ms,
             requires_min_isr: self.acks == -1,
             leader_epoch: None,
-            expected_offset: (data.expected_offset != -1).then_some(Offset(data.expected_offset)),
-            stream_shard: (data.stream_shard >= 0).then_some(data.stream_shard),
+            conditions: WriteConditions::new(data.expected_offset, data.stream_shard),
+            holders: None,
         };
         let (appended, leader_epoch, flush) = match partition.append_before_flush(request).await {
             Ok(appended) => appended,
@@ -441,7 +444,7 @@ fn failed(broker: &Broker, partition: &Partition, error: &AppendError) -> Partit
         partition.log_failed(&broker.log_dirs, &error.to_string());
     }
     let mut response = refused(partition.id.partition, code);
-    if let AppendError::ClosedShard { leader_epoch } = error {
+    if let AppendError::Refused(WriteRefusal::ClosedShard { leader_epoch }) = error {
         response.current_leader.leader_id = broker.config.node_id;
         response.current_leader.leader_epoch = *leader_epoch;
     }
@@ -452,10 +455,8 @@ fn failed(broker: &Broker, partition: &Partition, error: &AppendError) -> Partit
     if reports_log_start {
         response.log_start_offset = partition.offsets().log_start.0;
     }
-    if matches!(
-        error,
-        AppendError::IdlePartition | AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. }
-    ) {
+    let is_final = matches!(error, AppendError::Refused(refusal) if refusal.is_final());
+    if is_final || matches!(error, AppendError::UnexpectedOffset { .. }) {
         response.error_message = Some(Str::from(error.to_string()));
     }
     response
@@ -540,7 +541,7 @@ impl Broker {
     fn add_current_leaders(&self, cx: &Context, image: &Image, response: &mut ProduceResponse) {
         let mut replies = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let has_moved = replies.any(|reply| reply.error_code == ErrorCode::NotLeaderOrFollower.code());
-        if !has_moved || cx.version < 10 || !self.metadata.accepts_writes() {
+        if !has_moved || cx.version < 10 || !self.metadata.write_switch.is_on() {
             return;
         }
         let mut reported = BTreeMap::new();

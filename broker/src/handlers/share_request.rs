@@ -165,7 +165,7 @@ impl ShareRequest {
         if error != ErrorCode::NotLeaderOrFollower {
             return (0, 0);
         }
-        if !self.broker.metadata.accepts_writes() {
+        if !self.broker.metadata.write_switch.is_on() {
             return (-1, -1);
         }
         // The leader may have changed while the request waited.

@@ -35,7 +35,7 @@ pub(super) fn retire_connection(cx: &Context) {
 impl Broker {
     /// Returns `error` to a client that belongs to the other cluster.
     pub fn check_not_referred(&self, cx: &Context, error: ErrorCode) -> Result<(), ErrorCode> {
-        if self.metadata.accepts_writes() || !is_referred(cx, &self.metadata.current()) {
+        if self.metadata.write_switch.is_on() || !is_referred(cx, &self.metadata.current()) {
             return Ok(());
         }
         retire_connection(cx);
@@ -51,13 +51,13 @@ impl Broker {
     /// For requests that change a partition.
     pub fn check_writes(&self, cx: &Context) -> Result<(), ErrorCode> {
         self.check_not_referred(cx, ErrorCode::NotLeaderOrFollower)?;
-        if self.metadata.accepts_writes() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        if self.metadata.write_switch.is_on() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
     /// For requests that change a group or a transaction.
     pub fn check_coordinates(&self, cx: &Context) -> Result<(), ErrorCode> {
         self.check_not_referred(cx, ErrorCode::NotCoordinator)?;
-        if self.metadata.accepts_writes() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
+        if self.metadata.write_switch.is_on() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
     }
 
     /// Like `check_coordinates`, but `weir mirror failover` moves groups back to the end of a log that it has cut.
@@ -76,7 +76,7 @@ impl Broker {
     }
 
     fn phase_without_writes(&self) -> Option<Phase> {
-        if self.metadata.accepts_writes() {
+        if self.metadata.write_switch.is_on() {
             return None;
         }
         self.metadata.current().configs.pair().map(|pair| pair.phase)

@@ -22,9 +22,10 @@ use super::status::{CopyState, MirrorStatus};
 use super::topics::TopicSync;
 use super::{OwnedTask, groups};
 use crate::mirrors::error::SyncError;
+use crate::mirrors::local_copy;
 use crate::partition::Partition;
 use crate::replication::replication_quotas::Throttle;
-use crate::settings::topic_settings::CopyEnd;
+use crate::settings::write_policy::CopyEnd;
 
 /// The number of seconds over which the rate is averaged.
 const RATE_WINDOWS: usize = 5;
@@ -182,7 +183,7 @@ impl Copying {
     fn led(&self) -> Vec<LedCopy> {
         let all = self.context.replicas.all().into_iter();
         let led = all.filter_map(|partition| {
-            let (mirror, epoch) = partition.led_copy()?;
+            let (mirror, epoch) = local_copy::mirror_of(&partition)?;
             (mirror == self.mirror.name).then_some((partition, epoch))
         });
         led.collect()
@@ -199,7 +200,7 @@ impl Copying {
     async fn end_copies(&self, led: &[LedCopy]) -> bool {
         let mut is_ending = false;
         for (partition, epoch) in led {
-            let (end, is_complete) = partition.copy_end();
+            let Some((end, is_complete)) = local_copy::ending(partition) else { continue };
             let may_end = match end {
                 CopyEnd::Never => {
                     self.status.resume(partition.id);
@@ -238,8 +239,13 @@ impl Copying {
 
     async fn end_copy(&self, partition: &Arc<Partition>, epoch: i32, end: CopyEnd) -> CopyState {
         let (ended, state) = match end {
-            CopyEnd::Freezing | CopyEnd::Frozen => (partition.freeze_copy(epoch).await, CopyState::Frozen),
-            _ => (partition.end_copy(epoch, self.context.host.clock().latest_ms()).await, CopyState::Ended),
+            CopyEnd::Freezing | CopyEnd::Frozen => {
+                (local_copy::freeze(partition, epoch).await, CopyState::Frozen)
+            }
+            _ => (
+                local_copy::end(partition, epoch, self.context.host.clock().latest_ms()).await,
+                CopyState::Ended,
+            ),
         };
         match ended {
             Ok(end) if partition.offsets().high_watermark >= end => state,

@@ -15,7 +15,7 @@ use protocol::batch::BatchHeader;
 use protocol::ids::Offset;
 
 use super::status::CopyState;
-use crate::partition::MirrorPosition;
+use crate::mirrors::local_copy::MirrorPosition;
 
 /// How a copy differs from its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use wire::client::{CallError, ClusterError, Node};
 
 use super::copying::to_message;
 use crate::clients::fetch_sessions::INITIAL_EPOCH;
-use crate::partition::MirrorPosition;
+use crate::mirrors::local_copy::MirrorPosition;
 use crate::replication::replica_fetchers::FollowedPartition;
 use crate::replication::replica_fetchers::session::{FetchSession, FetchState};
 

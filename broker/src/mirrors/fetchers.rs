@@ -27,7 +27,8 @@ use super::fetch::{self, FetchItem, NoResponse, SourceLink};
 use super::log_start::LogStarts;
 use super::standby::Standby;
 use super::status::CopyState;
-use crate::partition::{MirrorError, MirroredRecords, Partition};
+use crate::mirrors::local_copy::{self, MirrorError, MirroredRecords};
+use crate::partition::Partition;
 use crate::replication::isr_changes::raise_leader_epoch;
 use crate::replication::replica_fetchers::Fetcher;
 
@@ -47,8 +48,7 @@ impl Fetchers {
         let view = copying.source.view();
         let mut wanted = BTreeMap::new();
         let is_fetched = |(partition, _): &&LedCopy| {
-            let (end, is_complete) = partition.copy_end();
-            !is_complete && !end.is_return()
+            local_copy::ending(partition).is_some_and(|(end, is_complete)| !is_complete && !end.is_return())
         };
         let obstacle = copying.standby.as_ref().and_then(Standby::source_obstacle).map(CopyState::Waiting);
         for (partition, _) in led.iter().filter(is_fetched) {
@@ -227,7 +227,7 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
             fetcher.waits(&followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
             continue;
         }
-        let Some(mut position) = partition.mirror_position(followed.leader_epoch) else {
+        let Some(mut position) = local_copy::position(partition, followed.leader_epoch) else {
             // The role or the leader epoch changed. The metadata update decides whether fetching resumes.
             fetcher.gives_up(&followed);
             continue;
@@ -255,7 +255,7 @@ async fn take_over(
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
             let response = (data.diverging_epoch.epoch, Offset(data.diverging_epoch.end_offset));
-            match partition.common_end(followed.leader_epoch, response).await {
+            match local_copy::find_divergence(partition, followed.leader_epoch, response).await {
                 Ok(end) => {
                     mend(copying, &item, Divergence::Cut { end, here: item.log_end }, Offset::ZERO).await
                 }
@@ -335,14 +335,15 @@ async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Res
     copying.count(records.len() as u64);
     let bytes = records.len() as u64;
     if !records.is_empty() {
+        // The defaults of the cluster may have changed.
+        partition.settings(&image, &context.config.server, context.config.node_id);
         let mirrored = MirroredRecords {
             leader_epoch: item.followed.leader_epoch,
             log_end: item.log_end,
             records,
-            settings: partition.settings(&image, &context.config.server, context.config.node_id),
             now_ms: context.host.clock().latest_ms(),
         };
-        partition.append_as_mirror(mirrored).await?;
+        local_copy::append(partition, mirrored).await?;
     }
     let (source_end, end) = (Offset(data.high_watermark), partition.offsets().log_end);
     let came = (bytes, (end.0 - item.log_end.0).max(0));
@@ -377,7 +378,7 @@ async fn is_outdated(copying: &Copying, item: &FetchItem, data: &PartitionData) 
         Some(at) => i64::try_from((clock.now() - at).as_millis()).unwrap_or(i64::MAX),
         // This broker has not copied the partition since the mirror started.
         None => {
-            let written_ms = partition.written_ms().await?;
+            let written_ms = local_copy::written_ms(partition).await?;
             paused_ms_max(clock.bounds(), written_ms)?
         }
     };
@@ -414,9 +415,9 @@ async fn mend(
     tracing::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
     match remedy {
         Remedy::ResumeAt(_) => {}
-        Remedy::CutTo(end) => partition.cut_copy(epoch, end).await?,
-        Remedy::RestartAt(start) => partition.restart_copy(epoch, start).await?,
-        Remedy::CopyAgainFrom(start) => partition.copy_again(epoch, start).await?,
+        Remedy::CutTo(end) => local_copy::cut(partition, epoch, end).await?,
+        Remedy::RestartAt(start) => local_copy::restart(partition, epoch, start).await?,
+        Remedy::CopyAgainFrom(start) => local_copy::copy_again(partition, epoch, start).await?,
     }
     Ok(Some((partition.id, remedy.skips_to())))
 }

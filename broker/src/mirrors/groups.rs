@@ -27,7 +27,7 @@ use super::MirrorContext;
 use super::copying::{Copying, is_denied, to_message};
 use crate::group_lag;
 use crate::mirrors::error::SyncError;
-use crate::settings::topic_settings::CopyEnd;
+use crate::settings::write_policy::CopyEnd;
 
 /// The offsets of one group, by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;

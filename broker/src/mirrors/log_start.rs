@@ -17,7 +17,8 @@ use super::copying::Copying;
 use super::fetch::FetchItem;
 use super::topics::TOPIC;
 use crate::mirrors::error::SyncError;
-use crate::partition::{MirrorError, Partition};
+use crate::mirrors::local_copy::{self, MirrorError};
+use crate::partition::Partition;
 
 /// The tolerated clock skew between the two clusters.
 const CLOCKS_DIFFER_MS: i64 = 10_000;
@@ -83,15 +84,17 @@ impl LogStarts {
                 Ok(true) => {
                     self.by_retention.insert(id, start);
                 }
-                Ok(false) => match partition.follow_log_start(item.followed.leader_epoch, start).await {
-                    Ok(()) => {
-                        tracing::info!(%topic, index, %start, "deleting records that were deleted at the mirror source");
+                Ok(false) => {
+                    match local_copy::follow_log_start(partition, item.followed.leader_epoch, start).await {
+                        Ok(()) => {
+                            tracing::info!(%topic, index, %start, "deleting records that were deleted at the mirror source");
+                        }
+                        Err(MirrorError::Stale) => {}
+                        Err(error) => {
+                            tracing::warn!(%topic, index, %start, %error, "cannot delete records that were deleted at the mirror source")
+                        }
                     }
-                    Err(MirrorError::Stale) => {}
-                    Err(error) => {
-                        tracing::warn!(%topic, index, %start, %error, "cannot delete records that were deleted at the mirror source")
-                    }
-                },
+                }
                 Err(why) => {
                     tracing::info!(%topic, index, %start, why = why.to_string(), "cannot determine why the source deleted records; keeping them and retrying");
                     self.open.insert(id, (start, now + bounds::MIRROR_CONFIGS_INTERVAL));

@@ -10,6 +10,7 @@ use protocol::InternalTopic;
 
 use super::status::CopyState;
 use super::{MirrorContext, Mirrors};
+use crate::mirrors::local_copy;
 use crate::partition::{Partition, Role};
 
 impl Mirrors {
@@ -84,12 +85,15 @@ impl Mirrors {
 /// Returns an obstacle.
 pub async fn freeze_copies(context: &MirrorContext, pair: &Pair, aborts: bool) -> Option<String> {
     let freeze = |partition: Arc<Partition>| async move {
-        let (_, epoch) = partition.led_copy().filter(|(mirror, _)| mirror.as_str() == pair.mirror)?;
+        let (_, epoch) =
+            local_copy::mirror_of(&partition).filter(|(mirror, _)| mirror.as_str() == pair.mirror)?;
         let frozen = match aborts {
             true => {
-                partition.unless_stalled(partition.end_copy(epoch, context.host.clock().latest_ms())).await
+                partition
+                    .unless_stalled(local_copy::end(&partition, epoch, context.host.clock().latest_ms()))
+                    .await
             }
-            false => partition.unless_stalled(partition.freeze_copy(epoch)).await,
+            false => partition.unless_stalled(local_copy::freeze(&partition, epoch)).await,
         };
         frozen?.err().map(|why| format!("{}-{}: {why}", partition.topic, partition.id.partition))
     };

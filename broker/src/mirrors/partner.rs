@@ -157,7 +157,7 @@ impl Partner {
             );
         }
         if change_pair(&self.context, &Change::of(own, Step::Learn(other))).await.is_err() {
-            self.context.metadata.note_promotion(new.promotion);
+            self.context.metadata.write_switch.note_promotion(new.promotion);
         }
     }
 

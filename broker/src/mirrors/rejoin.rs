@@ -23,7 +23,8 @@ use wire::client::{Cluster, ClusterError, SecurityError};
 
 use super::partner::{Contact, Partner};
 use super::{MirrorContext, Mirrors, OwnedTask, copying};
-use crate::partition::{MirrorError, Partition, ReplayError, Role, SavedEnd};
+use crate::mirrors::local_copy::{self, MirrorError, SavedEnd};
+use crate::partition::{Partition, ReplayError, Role};
 
 const COMPARISONS_AT_ONCE: usize = 64;
 const SAVES_AT_ONCE: usize = 8;
@@ -179,7 +180,8 @@ impl Rejoin {
 
     fn unfinished(&self) -> Vec<(Arc<Partition>, i32)> {
         let unfinished = self.context.replicas.all().into_iter().filter_map(|partition| {
-            let (_, epoch) = partition.led_copy().filter(|(mirror, _)| *mirror == self.mirror.name)?;
+            let (_, epoch) =
+                local_copy::mirror_of(&partition).filter(|(mirror, _)| *mirror == self.mirror.name)?;
             let is_finished = self.finished.lock().get(&partition.id) == Some(&epoch);
             (!is_finished).then_some((partition, epoch))
         });
@@ -229,7 +231,7 @@ impl Rejoin {
                 false => Box::pin(tail.save(&LocalLog(partition), primary, saved_in)).await?,
             };
             let saved = SavedEnd { leader_epoch, from, end: Offset(tail.offsets.end), commits: Vec::new() };
-            partition.cut_saved(saved, self.context.host.clock().latest_ms()).await?;
+            local_copy::cut_saved(partition, saved, self.context.host.clock().latest_ms()).await?;
             let (topic, index) = &tail.partition;
             tracing::info!(%topic, index, records, %saved_in, "saved and removed the records that the primary lacks");
         }

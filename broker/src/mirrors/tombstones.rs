@@ -24,7 +24,9 @@ impl Mirrors {
         if own.parse_mirror(&image).is_ok_and(|mirror| !mirror.pairs_topic(&image, &partition.topic)) {
             return false;
         }
-        let Ok(needed) = partition.active_segment_start().await else { return true };
+        let Ok(needed) = partition.query_log(|log| log.segment_start(log.log_end_offset())).await else {
+            return true;
+        };
         // Cancellation is safe: the requests change nothing.
         let copied =
             logs.host.clock().timeout(LOOKUP_TIMEOUT, self.end_of_copy(own, partition).boxed()).await;

@@ -138,7 +138,7 @@ impl Parcels {
         };
         for (at, batch) in batches.iter().enumerate() {
             if results.get(at).is_none_or(|result| result.error_code != ErrorCode::None.code()) {
-                self.holding.take(batch.parcel, batch.index);
+                self.holding.remove(batch.parcel, batch.index);
             }
         }
         results
@@ -149,7 +149,7 @@ impl Parcels {
         let (mut attached, mut batches) = (request.request_data.clone(), Vec::new());
         for carried in request.runs.iter().flat_map(|run| &run.batches) {
             // A download that came too late is released here too.
-            match self.holding.take(carried.parcel, carried.index) {
+            match self.holding.remove(carried.parcel, carried.index) {
                 _ if carried.is_attached => {
                     let batch = Batch::read(&attached).ok().filter(|batch| batch.check_crc().is_ok())?;
                     attached.advance(batch.size_bytes());

@@ -10,6 +10,7 @@ use std::time::Duration;
 use host::{Clock, Instant, Mutex};
 use prometheus::IntGauge;
 use protocol::batch::Batch;
+use protocol::messages::fetch_response::BatchReference;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::metrics::parcels::ParcelMetrics;
@@ -119,11 +120,15 @@ impl Holding {
         batches.retain(|_, held| now < held.until);
         !batches.is_empty()
     }
+
+    pub(super) fn remove(&self, parcel: i64, index: i32) -> Option<Batch> {
+        self.batches.lock().remove(&(parcel, index)).map(|held| held.batch)
+    }
 }
 
 impl HeldBatches for Holding {
-    fn take(&self, parcel: i64, index: i32) -> Option<Batch> {
-        self.batches.lock().remove(&(parcel, index)).map(|held| held.batch)
+    fn take(&self, reference: &BatchReference) -> Option<Batch> {
+        self.remove(reference.parcel, reference.index)
     }
 
     fn count_miss(&self) {

@@ -17,9 +17,9 @@ use protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 use wire::Context;
 
+use super::Carried;
 use super::Contents;
 use super::calls::{CALL_BYTES, Transaction};
-use crate::partition::Carried;
 use crate::settings::broken::Broken;
 
 /// How long batches may arrive that the producer sent before it learned of a failure.

@@ -34,7 +34,7 @@ impl Parcels {
     pub(crate) fn is_entry(&self, image: &Image, id: PartitionId, settings: &TopicSettings) -> bool {
         let own = self.logs.config.node_id;
         settings.via != Via::Network
-            && settings.mirror.is_none()
+            && settings.writes.mirror.is_none()
             && image.topics.partition(id.topic_id, id.partition).is_some_and(|it| it.isr.contains(&own))
     }
 

@@ -15,10 +15,10 @@ use protocol::ErrorCode;
 use protocol::messages::EnvelopeRequest;
 use protocol::messages::envelope_request::ParcelSection;
 
+use super::Carried;
 use super::format::{self, KEY_BYTES, TAG_BYTES};
 use super::holding::{BATCH_OVERHEAD_BYTES, Reservation};
 use super::{Parcel, Parcels};
-use crate::partition::Carried;
 
 /// The store is bypassed after this number of consecutive failures.
 const FAILURES_MAX: u32 = 3;

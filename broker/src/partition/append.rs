@@ -3,52 +3,35 @@
 use std::sync::Arc;
 
 use host::{DiskGone, Fs};
-use metadata::documents::Gate;
-use metadata::zones::Via;
-use protocol::Str;
-use protocol::batch::Batch;
+use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::{LeaderEpoch, Offset};
 use storage::{Appended, LeaderBatch, Log, Origin};
 use tokio::sync::oneshot;
 
-use super::carried::{Carried, RecentBatch};
 use super::flushing::RequiredFlush;
+use super::references::{Holders, RecentBatch};
 use super::waiters::Commit;
 use super::{LeaderError, Partition, State};
 use crate::settings::topic_settings::TopicSettings;
+use crate::settings::write_policy::{Write, WriteConditions, WriteKind, WriteRefusal};
 
 /// Why nothing was appended.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    #[error("{}", refusal_of_copy(.mirror))]
-    Mirrored { mirror: Str },
+    #[error(transparent)]
+    Refused(#[from] WriteRefusal),
     #[error("the ISR has {in_sync} members, but min.insync.replicas requires {wanted}")]
     NotEnoughReplicas { in_sync: usize, wanted: usize },
     #[error("the log ends at offset {}, not at the expected offset {}", .end.0, .expected.0)]
     UnexpectedOffset { expected: Offset, end: Offset },
-    #[error("the shard is not open in this partition")]
-    ClosedShard { leader_epoch: i32 },
-    #[error(
-        "no shard of the Kinesis stream uses this partition: write to another, or add shards with UpdateShardCount"
-    )]
-    IdlePartition,
     #[error(transparent)]
     Log(#[from] storage::AppendError),
     #[error("the log cannot be flushed: {0}")]
     Flush(std::io::Error),
     #[error(transparent)]
     Disk(#[from] DiskGone),
-}
-
-fn refusal_of_copy(mirror: &str) -> String {
-    match mirror.starts_with(metadata::pair::objects::DELETED_AT) {
-        true => "the former primary has deleted this topic, and this cluster keeps it read-only: delete the topic, or \
-                 delete its config weir.mirror to keep it"
-            .to_owned(),
-        false => format!("this topic is a copy, which mirror {mirror} writes: produce to its source until the cut-over"),
-    }
 }
 
 impl AppendError {
@@ -58,10 +41,7 @@ impl AppendError {
             AppendError::Log(error) => error.is_failure(),
             AppendError::Flush(error) => !host::is_transient(error),
             AppendError::Leader(_) | AppendError::NotEnoughReplicas { .. } => false,
-            AppendError::ClosedShard { .. } | AppendError::IdlePartition => false,
-            AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. } | AppendError::Disk(_) => {
-                false
-            }
+            AppendError::Refused(_) | AppendError::UnexpectedOffset { .. } | AppendError::Disk(_) => false,
         }
     }
 }
@@ -77,18 +57,20 @@ pub struct AppendRequest {
     pub requires_min_isr: bool,
     /// If set, reject the batch in any other leader epoch.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// If set, reject the batch unless the log ends at this offset.
-    pub expected_offset: Option<Offset>,
-    /// If set, reject the batch unless this shard of a Kinesis stream is open in the partition.
-    pub stream_shard: Option<i32>,
+    pub conditions: WriteConditions,
+    /// The followers that already have the batch. They get a reference instead of its bytes.
+    pub holders: Option<Box<Holders>>,
 }
 
-/// A marker passes every gate, because its transaction must end.
-fn check_gate(gate: Gate, leader_epoch: i32, request: &AppendRequest) -> Result<(), AppendError> {
-    match request.stream_shard {
-        Some(shard) if gate != Gate::Open(shard) => Err(AppendError::ClosedShard { leader_epoch }),
-        None if gate == Gate::Idle && !request.batch.header.is_control() => Err(AppendError::IdlePartition),
-        _ => Ok(()),
+fn write_kind(log: &Log, batch: &BatchHeader) -> WriteKind {
+    if batch.is_control() {
+        let producer = log.producers().producers().get(&batch.producer_id.0);
+        let ends_open_transaction = producer.is_some_and(|it| it.transaction_first_offset.is_some());
+        WriteKind::Marker { ends_open_transaction }
+    } else if log.producers().is_duplicate(batch) {
+        WriteKind::Duplicate
+    } else {
+        WriteKind::Records
     }
 }
 
@@ -101,20 +83,22 @@ impl State {
         request: &AppendRequest,
     ) -> Result<LeaderEpoch, AppendError> {
         self.check_leader(request.leader_epoch)?;
-        self.check_copy_accepts(log, &request.batch.header)?;
-        let stream = self.settings().and_then(|settings| settings.stream.as_deref());
-        // A repeated batch gets its offset although its shard has closed. It would otherwise go to a child too.
-        if (stream.is_some() || request.stream_shard.is_some())
-            && !log.producers().is_duplicate(&request.batch.header)
-        {
-            check_gate(Gate::of(stream, index), self.membership.leader_epoch, request)?;
+        if let Some(policy) = self.policy().filter(|policy| !policy.accepts_all(request.conditions)) {
+            policy.decide(&Write {
+                kind: write_kind(log, &request.batch.header),
+                conditions: request.conditions,
+                partition: index,
+                leader_epoch: self.membership.leader_epoch,
+                is_copy_complete: self.copy.is_complete,
+                has_uncommitted_records: self.offsets.high_watermark < self.offsets.log_end,
+            })?;
         }
         let in_sync = self.membership.isr.len();
         let wanted = self.membership.min_isr(request.settings.min_insync_replicas);
         if request.requires_min_isr && in_sync < wanted {
             return Err(AppendError::NotEnoughReplicas { in_sync, wanted });
         }
-        if let Some(expected) = request.expected_offset
+        if let Some(expected) = request.conditions.expected_offset
             && expected != log.log_end_offset()
         {
             return Err(AppendError::UnexpectedOffset { expected, end: log.log_end_offset() });
@@ -140,24 +124,15 @@ impl Partition {
     }
 
     /// Like [`Partition::append_as_leader`], but leaves the flush to the caller, so that it can overlap with others.
-    pub fn append_before_flush(
+    pub async fn append_before_flush(
         self: &Arc<Self>,
         request: AppendRequest,
-    ) -> impl Future<Output = Result<(Appended, i32, Option<RequiredFlush>), AppendError>> {
-        self.append_carried(request, None)
-    }
-
-    /// Like [`Partition::append_before_flush`]. The followers that hold the batch get a reference instead of its bytes.
-    pub async fn append_carried(
-        self: &Arc<Self>,
-        request: AppendRequest,
-        carried: Option<Carried>,
     ) -> Result<(Appended, i32, Option<RequiredFlush>), AppendError> {
         let (partition, always_flushes) = (Arc::clone(self), request.settings.flush_on_acknowledge);
         let job = move |fs: &Fs| {
             let mut log = partition.log();
             let epoch = partition.state().check_append(&log, partition.id.partition, &request)?;
-            let AppendRequest { batch, origin, settings, now_ms, .. } = request;
+            let AppendRequest { batch, origin, settings, now_ms, holders, .. } = request;
             let (bytes, records) = (batch.size_bytes() as u64, batch.header.record_count.max(0) as u64);
             let crc = batch.header.crc;
             let batch = LeaderBatch { batch, origin, epoch, timestamp_type: settings.timestamp_type, now_ms };
@@ -165,11 +140,11 @@ impl Partition {
             let mut state = partition.state();
             assert_eq!(state.membership.leader_epoch, epoch.0, "the lock of the log holds the leader epoch");
             partition.count_append(&mut state, &appended, records, bytes);
-            if settings.via != Via::Network && !appended.duplicate {
+            if settings.followers_take_writes() && !appended.duplicate {
                 state.recent.push(
                     epoch.0,
                     log.high_watermark(),
-                    RecentBatch::new(&appended, bytes, crc, carried),
+                    RecentBatch::new(&appended, bytes, crc, holders),
                 );
             }
             state.observe(&mut log);

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{DiskGone, Fs};
-use metadata::zones::Via;
 use protocol::batch::batches;
 use protocol::ids::{LeaderEpoch, Offset};
 use storage::{AppendMark, Authority, Log};
@@ -65,7 +64,7 @@ pub struct Position {
     pub must_flush: bool,
     /// The last high watermark that the leader has reported, if clients of this replica wait for the next one.
     pub high_watermark: Option<Offset>,
-    /// Producers that depend on a low latency may write through a follower: the topic has the mode `auto`.
+    /// Producers that depend on a low latency may write through a follower.
     pub is_urgent: bool,
 }
 
@@ -97,7 +96,7 @@ impl State {
     }
 
     fn has_clients(&self) -> bool {
-        self.settings().is_some_and(|settings| settings.via != Via::Network)
+        self.settings().is_some_and(|settings| settings.followers_take_writes())
             || self.replication.read_at.is_some_and(|at| self.context.clock.now() < at + READER_MEMORY)
     }
 
@@ -119,7 +118,7 @@ impl Partition {
         let last_epoch = if state.context.broken.never_truncates { -1 } else { state.last_record_epoch };
         let awaits_checkpoint = log_start < state.offsets.log_start;
         let high_watermark = state.has_clients().then_some(state.replication.leader_high_watermark);
-        let is_urgent = state.settings().is_some_and(|settings| settings.via == Via::Auto);
+        let is_urgent = state.settings().is_some_and(|settings| settings.has_urgent_followers());
         Some(Position {
             offset,
             last_epoch,
@@ -161,7 +160,7 @@ impl Partition {
             return Ok(());
         }
         let (partition, settings) = (Arc::clone(self), Arc::clone(&replicated.settings));
-        let end = self.run(move |fs| partition.take_over(fs, replicated)).await??;
+        let end = self.run(move |fs| partition.append_fetched(fs, replicated)).await??;
         if let Some((end, flush_due)) = end
             && (flush_due || settings.flush_on_acknowledge)
         {
@@ -171,7 +170,7 @@ impl Partition {
     }
 
     /// Returns the end offset of the appended records, and whether a flush is due.
-    fn take_over(&self, fs: &Fs, replicated: Replicated) -> Result<Option<(Offset, bool)>, FollowError> {
+    fn append_fetched(&self, fs: &Fs, replicated: Replicated) -> Result<Option<(Offset, bool)>, FollowError> {
         let Replicated {
             leader_epoch,
             offset,
@@ -234,7 +233,7 @@ impl Partition {
             return self.restart_at(leader_epoch, start).await;
         }
         // A copy has the epochs of its source.
-        let epoch_max = if self.state().mirror().is_some() { i32::MAX } else { leader_epoch };
+        let epoch_max = if self.state().is_copy() { i32::MAX } else { leader_epoch };
         self.cut(leader_epoch, move |log| {
             if end < log.log_end_offset() {
                 return Some(end);

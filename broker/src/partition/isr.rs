@@ -15,6 +15,7 @@ use std::time::Duration;
 use host::{DiskGone, Fs, Instant};
 use protocol::ErrorCode;
 use protocol::ids::Offset;
+use protocol::messages::alter_partition_request::{self, BrokerState};
 use protocol::messages::alter_partition_response::PartitionData;
 use storage::Log;
 
@@ -234,6 +235,23 @@ impl Partition {
     /// Records a fetch with an unknown broker epoch. Returns whether the follower's previous fetch was valid.
     pub fn is_newly_unknown(&self, follower: i32) -> bool {
         self.state().replication.followers.note_invalid_fetch(follower)
+    }
+
+    /// The AlterPartition request that raises the leader epoch to at least `epoch`. None if the epoch is high enough or
+    /// this replica is not the leader.
+    pub fn leader_epoch_request(&self, epoch: i32) -> Option<alter_partition_request::PartitionData> {
+        let state = self.state();
+        let member = |id: &i32| BrokerState { broker_id: *id, broker_epoch: -1, ..Default::default() };
+        (state.membership.role == Role::Leader && state.membership.leader_epoch < epoch).then(|| {
+            alter_partition_request::PartitionData {
+                partition_index: self.id.partition,
+                leader_epoch: state.membership.leader_epoch,
+                new_isr_with_epochs: state.membership.isr.iter().map(member).collect(),
+                partition_epoch: state.membership.partition_epoch,
+                min_leader_epoch: epoch,
+                ..Default::default()
+            }
+        })
     }
 
     /// Advances the high watermark if possible.

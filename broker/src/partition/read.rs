@@ -9,8 +9,8 @@ use protocol::{Chunk, Records, Region, bounds};
 use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits, Slice};
 use tiered::{Download, Lookup, RemoteError};
 
-use super::carried::Split;
 use super::followers::Follower;
+use super::references::Split;
 use super::remote_reads::RemoteSlice;
 use super::role::expected_epoch;
 use super::{Offsets, Partition, Role, State};
@@ -252,7 +252,7 @@ impl Partition {
                 Err(LeaderError::NotLeader.into())
             }
             Err(ReadError::OutOfRange)
-                if request.follower.is_none() && self.is_copied_again(request.offset) =>
+                if request.follower.is_none() && self.state().is_copied_again(request.offset) =>
             {
                 Err(LeaderError::NotLeader.into())
             }

@@ -157,7 +157,7 @@ impl LogCopy {
                 region.file.read_exact_at(&mut bytes, region.position).map_err(RelocationError::Source)?;
                 let records = Bytes::from(bytes);
                 begin_within_batch(fs, &mut self.log, &records).map_err(io)?;
-                self.log.append_as_mirror(fs, records, now_ms, &self.settings.log)?;
+                self.log.append_copied(fs, records, now_ms, &self.settings.log)?;
                 Ok(region.length)
             }
         }

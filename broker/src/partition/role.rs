@@ -36,8 +36,8 @@ pub(super) struct Membership {
     pub(super) leader_epoch: i32,
     /// The leader, and the epoch since which it has led without interruption.
     leader: (i32, i32),
-    /// The topic has stopped using the bucket under this leader, so clients may still take this replica for it.
-    pub(super) is_former_entry: bool,
+    /// Followers have stopped taking writes under this leader, so clients may still take this replica for it.
+    pub(super) took_writes_as_follower: bool,
     pub(super) partition_epoch: i32,
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
@@ -50,7 +50,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// Whether the leader of that epoch still leads. A new entry raises the epoch without an election.
+    /// Whether the leader of that epoch still leads. The controller can raise the epoch without an election.
     pub(super) fn has_leader_of(&self, leader_epoch: i32) -> bool {
         (self.leader.1..=self.leader_epoch).contains(&leader_epoch)
     }
@@ -65,7 +65,7 @@ impl Membership {
     }
 
     fn set_leader(&mut self, id: i32, epoch: i32) {
-        self.is_former_entry &= id == self.leader.0;
+        self.took_writes_as_follower &= id == self.leader.0;
         let is_next = (self.leader_epoch..=self.leader_epoch.saturating_add(1)).contains(&epoch);
         if id != self.leader.0 || !is_next {
             self.leader = (id, epoch);
@@ -81,7 +81,7 @@ impl Membership {
             is_retired: false,
             leader_epoch: -1,
             leader: (-1, -1),
-            is_former_entry: false,
+            took_writes_as_follower: false,
             partition_epoch: -1,
             replicas: Vec::new(),
             isr: Vec::new(),
@@ -206,7 +206,7 @@ impl Partition {
             state.tiers.awaits_manifest = begins && state.needs_manifest(&log);
         }
         if begins {
-            if state.mirror().is_some() {
+            if state.is_copy() {
                 // A copy uses the epochs of its source, which continue across local leader elections.
                 log.forget_empty_epochs();
             } else if !state.tiers.awaits_manifest {

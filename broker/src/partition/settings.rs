@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use metadata::Image;
-use metadata::zones::Via;
 use protocol::config::Configs;
 
 use super::{Partition, State};
-use crate::settings::topic_settings::{CopyEnd, TopicSettings};
+use crate::settings::topic_settings::TopicSettings;
+use crate::settings::write_policy::WritePolicy;
 
 /// The settings of a topic, and the metadata that they were computed from.
 #[derive(Clone, Debug)]
@@ -41,6 +41,10 @@ impl State {
     pub(super) fn settings(&self) -> Option<&Arc<TopicSettings>> {
         Some(&self.settings.as_ref()?.values)
     }
+
+    pub(super) fn policy(&self) -> Option<&WritePolicy> {
+        Some(&self.settings()?.writes)
+    }
 }
 
 impl Partition {
@@ -66,13 +70,14 @@ impl Partition {
             }
         }
         let values = Arc::clone(&new.values);
-        if values.via == Via::Network && state.settings().is_some_and(|old| old.via != Via::Network) {
-            state.membership.is_former_entry = true;
+        if !values.followers_take_writes() && state.settings().is_some_and(|old| old.followers_take_writes())
+        {
+            state.membership.took_writes_as_follower = true;
         }
         state.settings = Some(new);
         state.replication.min_insync_replicas = values.min_insync_replicas;
         state.durability.counts_flushed = values.flush_on_acknowledge;
-        state.copy.is_complete &= values.copy_end != CopyEnd::Never;
+        state.copy.is_complete &= values.writes.is_copy_ending();
         if state.flush_interval().is_some() {
             state.context.timed_flush_due.notify_one();
         }

@@ -34,7 +34,7 @@ pub(super) struct Tiers {
     pub(super) new_replicas_start: Option<Offset>,
     /// The leader epoch in which the leader has sent this follower to the bucket, and the leader's local log start.
     redirect: Option<(i32, Offset)>,
-    /// A mirror has truncated the log to here. It may copy other records with the same epochs.
+    /// A copy was truncated to here. It may get other records with the same epochs.
     truncated_to: Option<Offset>,
     /// The local data that the bucket has too, and the closed segments that it lacks.
     copied_bytes: u64,
@@ -427,7 +427,7 @@ impl Partition {
                 log.continue_after(fs, part)?;
             }
             // A copy uses the epochs of its source.
-            if partition.led_copy().is_none() {
+            if !partition.state().is_copy() {
                 log.begin_leader_epoch(fs, leader_epoch)?;
             }
             let mut state = partition.state();

@@ -44,7 +44,9 @@ impl Partition {
             let mut log = partition.log();
             let state = partition.state();
             state.check_leader(None)?;
-            state.check_unmirrored()?;
+            if let Some(policy) = state.policy() {
+                policy.decide_producer(state.copy.is_complete)?;
+            }
             drop(state);
             job(&mut log).map_err(|error| AppendError::Log(error.into()))
         });

@@ -6,8 +6,8 @@
 //!                             leads, or is gone ----------> out of its fetcher
 //! ```
 //!
-//! Each leader has `num.replica.fetchers` fetchers, and a partition keeps its fetcher for a leader epoch. Topics that
-//! replicate through the bucket have as many fetchers of their own, so that their bursts do not delay other topics.
+//! Each leader has `num.replica.fetchers` fetchers, and a partition keeps its fetcher for a leader epoch. Topics whose
+//! followers take writes have as many fetchers of their own, so that their bursts do not delay other topics.
 //!
 //! **Invariant:** a partition belongs to at most one fetcher, under the latest leader epoch of its role. The disk job
 //! that appends a response detects an outdated epoch.
@@ -27,7 +27,6 @@ use std::time::Duration;
 
 use host::{Host, Instant, Mutex, Task};
 use metadata::Image;
-use metadata::zones::{VIA, Via};
 use protocol::Str;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
@@ -66,7 +65,7 @@ pub struct Leader {
     pub epoch: i32,
 }
 
-/// A leader's broker id, the number of one of its fetchers, and whether its topics use the bucket.
+/// A leader's broker id, the number of one of its fetchers, and whether the followers of its topics take writes.
 type Key = (i32, u32, bool);
 
 struct FetcherTask {
@@ -87,7 +86,7 @@ pub struct ReplicaFetchers {
     fetchers: Mutex<Fetchers>,
 }
 
-/// The partitions of one fetcher. The fetchers in `mirrors` also use this type.
+/// The partitions of one fetcher. The fetchers of copies also use this type.
 #[derive(Default)]
 pub(crate) struct Fetcher {
     followed: Mutex<BTreeMap<PartitionId, FollowedPartition>>,
@@ -123,15 +122,14 @@ impl ReplicaFetchers {
         if fetchers.is_stopped {
             return;
         }
-        let via_of_file = Via::parse(&self.context.server.string(VIA));
         for (partition, leader) in partitions {
             let assigned = fetchers.assigned.get(&partition.id).copied();
             let key = leader.map(|leader| match assigned {
                 // A late response to the former fetcher could truncate records that the new one has acknowledged.
                 Some((key, epoch)) if (key.0, epoch) == (leader.id, leader.epoch) => key,
                 _ => {
-                    let uses_bucket = Via::of(image, &partition.topic, via_of_file) != Via::Network;
-                    (leader.id, self.number(partition.id), uses_bucket)
+                    let settings = partition.settings(image, &self.context.server, self.context.node_id);
+                    (leader.id, self.number(partition.id), settings.followers_take_writes())
                 }
             });
             let former = assigned.map(|(key, _)| key);

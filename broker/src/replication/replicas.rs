@@ -41,6 +41,7 @@ use crate::replication::stalls::{Postponed, full_disks};
 use crate::settings::broken::Broken;
 use crate::settings::config::BrokerConfig;
 use crate::settings::cordoned_dirs;
+use crate::settings::topic_settings::TopicSettings;
 
 /// Closing a log mostly waits for syncs, which the file system can combine.
 const CLOSING_THREADS: usize = 64;
@@ -224,10 +225,15 @@ impl Replicas {
     }
 
     fn follow_settings(&self, before: &Image, image: &Image, changes: &Changes) {
-        // A new leader must know that a shard is closed before it accepts a batch.
-        self.follow_configs(image, changes, ResourceType::STREAM);
-        self.follow_configs(image, changes, ResourceType::TOPIC);
-        self.follow_pair(before, image);
+        // This precedes the roles: a new leader needs its write policy before it begins its epoch or accepts a batch.
+        for kind in TopicSettings::RESOURCE_TYPES {
+            self.follow_configs(image, changes, kind);
+        }
+        if TopicSettings::are_all_outdated(before, image) {
+            for partition in self.all() {
+                partition.settings(image, &self.server, self.node_id);
+            }
+        }
         if before.end_offset == 0 || !Arc::ptr_eq(&before.configs, &image.configs) {
             // Apply cordons before new replicas are placed.
             self.log_dirs.cordon(&cordoned_dirs::entries(image, &self.server, self.node_id));
@@ -246,15 +252,6 @@ impl Replicas {
         let registered = &registration.registered;
         let follows = registered.has_leader() && registered.leader != self.node_id;
         follows.then_some(Leader { id: registered.leader, epoch: registered.leader_epoch })
-    }
-
-    /// This precedes the roles: a promoted leader begins its epoch only if it knows that it is no longer a copy.
-    fn follow_pair(&self, before: &Image, image: &Image) {
-        if before.configs.pair() != image.configs.pair() {
-            for partition in self.all() {
-                partition.settings(image, &self.server, self.node_id);
-            }
-        }
     }
 
     /// Applies settings that affect commits immediately instead of on the next request.

@@ -9,62 +9,21 @@ use std::time::Duration;
 use host::TimeBounds;
 use metadata::Image;
 use metadata::config_layers::{ConfigLayers, TopicConfigs};
-use metadata::configs::Values;
-use metadata::documents::DocumentKind;
-use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
-use metadata::pair::{self, Phase};
+use metadata::configs::ResourceType;
+use metadata::pair::Phase;
 use metadata::zones::{VIA, Via};
 use protocol::batch::{AppendRules, Compression, TimestampType};
 use protocol::config::{Configs, Value};
-use protocol::{InternalTopic, Str, bounds};
+use protocol::{InternalTopic, bounds};
 use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::settings::throttled_partitions::ThrottledPartitions;
 use crate::settings::tiering::{self, LogBackup, Tiering};
 use crate::settings::validation::Validation;
+use crate::settings::write_policy::WritePolicy;
 
 /// A lag that no record reaches, and that cannot overflow.
 const ENDLESS_LAG_MS: i64 = 1 << 50;
-
-/// When a copy of another cluster's topic ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyEnd {
-    Never,
-    /// Copying continues and producers are paused, because a cut-over is about to deny writes at the source.
-    Waiting,
-    /// Like `Complete`, but transactions stay open, so that copying can resume.
-    Freezing,
-    /// Like `Now`, but transactions stay open.
-    Frozen,
-    /// The copy ends when it has all records of the source.
-    Complete,
-    /// The copy ends at its current offset, because the source may be lost.
-    Now,
-    /// The cut-over is being reversed: locally written records are being copied to the source.
-    Returning,
-    /// The source is authoritative again and copying is suspended: its newer epochs would conflict with the copy's.
-    Returned,
-}
-
-impl CopyEnd {
-    /// The value of `weir.mirror.end`.
-    pub fn parse(text: &str) -> CopyEnd {
-        match text {
-            "waiting" => CopyEnd::Waiting,
-            "freezing" => CopyEnd::Freezing,
-            "frozen" => CopyEnd::Frozen,
-            "complete" => CopyEnd::Complete,
-            "now" => CopyEnd::Now,
-            "returning" => CopyEnd::Returning,
-            "returned" => CopyEnd::Returned,
-            _ => CopyEnd::Never,
-        }
-    }
-
-    pub fn is_return(self) -> bool {
-        matches!(self, CopyEnd::Returning | CopyEnd::Returned)
-    }
-}
 
 /// The effective settings of a topic on this broker.
 #[derive(Clone, Debug)]
@@ -107,25 +66,37 @@ pub struct TopicSettings {
     pub follower_throttled: ThrottledPartitions,
     /// The partitions that the balancer moves to this broker.
     pub balancer_throttled: Vec<i32>,
-    /// `weir.mirror`: the mirror that writes this topic; None for an ordinary topic.
-    pub mirror: Option<Str>,
-    /// `weir.mirror.end`
-    pub copy_end: CopyEnd,
-    /// The phase of the pair. None without a pair, and if the cluster writes the topic regardless of its phase.
-    pub phase: Option<Phase>,
+    pub writes: WritePolicy,
     /// `file.delete.delay.ms`
     pub file_delete_delay: Duration,
     /// None if the topic does not validate schemas.
     pub validation: Option<Arc<Validation>>,
-    /// The document that has the gates of a Kinesis stream.
-    pub stream: Option<Arc<Values>>,
     pub log: LogConfig,
 }
 
 impl TopicSettings {
+    /// The resources that have the name of a topic, and from which its settings are derived.
+    pub const RESOURCE_TYPES: [ResourceType; 2] = [ResourceType::STREAM, ResourceType::TOPIC];
+
+    /// Whether the write policies of all topics may have changed.
+    pub fn are_all_outdated(before: &Image, image: &Image) -> bool {
+        before.configs.pair() != image.configs.pair()
+    }
+
     pub fn of(image: &Image, server: &Configs, node_id: i32, topic: &str) -> TopicSettings {
-        Lookup::new(image, server, node_id, topic)
-            .settings(topic, DocumentKind::Stream.find(&image.configs, topic))
+        Lookup::new(image, server, node_id, topic).settings(topic)
+    }
+
+    /// Whether producers may send their batches to an in-sync follower, and wait there for the commit.
+    #[inline]
+    pub fn followers_take_writes(&self) -> bool {
+        self.via != Via::Network
+    }
+
+    /// Whether those producers may depend on a low latency.
+    #[inline]
+    pub fn has_urgent_followers(&self) -> bool {
+        self.via == Via::Auto
     }
 
     /// The validation rules for a produced batch.
@@ -196,7 +167,7 @@ impl<'a> Lookup<'a> {
         self.value(name) == Value::Boolean(true)
     }
 
-    fn settings(&self, topic: &str, stream: Option<&Arc<Values>>) -> TopicSettings {
+    fn settings(&self, topic: &str) -> TopicSettings {
         let compression = match self.text("compression.type").as_str() {
             "uncompressed" => Some(Compression::None),
             "gzip" => Some(Compression::Gzip),
@@ -247,27 +218,11 @@ impl<'a> Lookup<'a> {
             leader_throttled: self.throttled("leader.replication.throttled.replicas"),
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),
             balancer_throttled: self.moved_here(topic),
-            mirror: self.mirror(),
-            phase: self.phase(topic),
-            copy_end: CopyEnd::parse(&self.text(TOPIC_END)),
+            writes: WritePolicy::of(self.image, self.server, topic, &self.topic),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
             validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
-            stream: stream.cloned(),
             log: self.log(),
         }
-    }
-
-    /// Internal topics ignore `weir.mirror`, because only their coordinator writes to them.
-    fn mirror(&self) -> Option<Str> {
-        let name = self.topic.own()?.get(TOPIC_MIRROR).filter(|name| !name.is_empty())?;
-        self.internal.is_none().then(|| name.clone())
-    }
-
-    fn phase(&self, topic: &str) -> Option<Phase> {
-        let pair = self.image.configs.pair().filter(|_| self.internal.is_none())?;
-        let takes_cut_records = pair.phase == Phase::Promoting && topic == pair::saved_topic(pair.promotion);
-        let is_own = takes_cut_records || topic == self.server.string("weir.audit.topic");
-        (!is_own || self.mirror().is_some()).then_some(pair.phase)
     }
 
     /// Whether the other cluster of a pair may be the primary without having all records of this one.

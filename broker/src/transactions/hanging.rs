@@ -82,7 +82,7 @@ impl Late {
         let (open, _) = partition.oldest_open_transaction().filter(|(_, age)| *age > late_age(logs))?;
         // The transactions of a copy belong to the coordinators of the mirror's source.
         let is_own = partition.role() == Role::Leader
-            && logs.settings(&partition, &logs.metadata.current()).mirror.is_none();
+            && logs.settings(&partition, &logs.metadata.current()).writes.mirror.is_none();
         is_own.then_some(Late { partition, open })
     }
 }

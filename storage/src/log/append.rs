@@ -246,11 +246,11 @@ impl Log {
         self.append_given(fs, &records, epoch, now_ms, config)
     }
 
-    /// Appends batches of another cluster's log unchanged. Like `append_as_follower`, but accepts any epoch.
+    /// Appends batches of another log unchanged. Like `append_as_follower`, but accepts any epoch.
     ///
     /// # Errors
     /// As `append_as_follower`.
-    pub fn append_as_mirror(
+    pub fn append_copied(
         &mut self,
         fs: &Fs,
         records: Bytes,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::disks::log_dirs::Dir;
+use broker::mirrors::local_copy;
 use broker::partition::{Partition, Role};
 use broker::settings::cordoned_dirs::absolute;
 use protocol::messages::describe_log_dirs_response::{
@@ -119,7 +120,7 @@ async fn describe(
             offset_lag: (offsets.high_watermark.0 - offsets.log_end.0).max(0),
             is_future_key: false,
             dirty_bytes: dirty_bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
-            mirror: partition.led_copy().map(|(mirror, _)| mirror).unwrap_or_default(),
+            mirror: local_copy::mirror_of(&partition).map(|(mirror, _)| mirror).unwrap_or_default(),
             mirror_state: copy.as_ref().map(|copy| Str::from_static(copy.state.name())).unwrap_or_default(),
             mirror_obstacle: copy.as_ref().map(|copy| Str::from(copy.state.obstacle())).unwrap_or_default(),
             source_end_offset: copy.as_ref().map_or(-1, |copy| copy.source_end.0),

@@ -325,7 +325,7 @@ impl Repairer {
         }
         let lacks_batches = !patch.missing().is_empty() && !patch.is_full();
         let needs_new_log = lacks_batches && !is_discarded && (is_compacted || unasked.is_none());
-        let mirror = self.logs.settings(partition, &image).mirror.clone();
+        let mirror = self.logs.settings(partition, &image).writes.mirror.clone();
         let unasked = unasked.map(|why| why.to_string()).or(mirror.map(|mirror| {
             format!("the source of mirror {mirror} may have these records, and Weir cannot ask it")
         }));

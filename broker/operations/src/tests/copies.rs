@@ -1,9 +1,10 @@
 //! Tests which writes the leader of a mirrored topic accepts.
 
 use ::metadata::Record;
+use broker::mirrors::local_copy::{self, MirrorError, MirroredRecords};
 use broker::partition::waiters::Isolation;
-use broker::partition::{LeaderError, MirrorError, MirroredRecords, ReadError, ReadRequest};
-use broker::settings::topic_settings::CopyEnd;
+use broker::partition::{LeaderError, ReadError, ReadRequest};
+use broker::settings::write_policy::CopyEnd;
 use protocol::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
 use protocol::messages::ConfigRecord;
 
@@ -14,10 +15,10 @@ pub(super) async fn copy(rig: &Rig, topic: Uuid, records: Bytes) -> Result<(), M
     let all = rig.broker.replicas.all();
     let partition = all.into_iter().find(|partition| partition.id.topic_id == topic).expect("it is there");
     let (image, now_ms) = (rig.broker.metadata.applied(), rig.broker.host.clock().wall_ms());
-    let settings = partition.settings(&image, &rig.broker.config.server, 1);
+    partition.settings(&image, &rig.broker.config.server, 1);
     let leader_epoch = partition.leader_epoch();
-    let mirrored = MirroredRecords { leader_epoch, log_end: Offset::ZERO, records, settings, now_ms };
-    partition.append_as_mirror(mirrored).await
+    let mirrored = MirroredRecords { leader_epoch, log_end: Offset::ZERO, records, now_ms };
+    local_copy::append(&partition, mirrored).await
 }
 
 /// The first batch of a transaction.
@@ -71,7 +72,7 @@ fn readers_wait_for_records_that_are_copied_again() {
             partition.read(request).await.expect_err("it is beyond the end")
         };
         assert!(matches!(read(3).await, ReadError::OutOfRange));
-        partition.copy_again(partition.leader_epoch(), Offset::ZERO).await.expect("emptied");
+        local_copy::copy_again(&partition, partition.leader_epoch(), Offset::ZERO).await.expect("emptied");
         assert!(!partition.awaits_followers(), "it has none");
         // On this error a client retries instead of resetting its offset.
         assert!(matches!(read(2).await, ReadError::Leader(LeaderError::NotLeader)));
@@ -87,7 +88,8 @@ fn the_markers_of_a_cut_over_are_committed_when_only_flushed_records_count() {
         copy(&rig, topic, open_transaction(&rig)).await.expect("appended");
         let id = PartitionId { topic_id: topic, partition: 0 };
         let partition = rig.broker.replicas.find(id).expect("it is there");
-        let end = partition.end_copy(partition.leader_epoch(), 1).await.expect("the marker is written");
+        let end =
+            local_copy::end(&partition, partition.leader_epoch(), 1).await.expect("the marker is written");
         assert_eq!((end, partition.offsets().high_watermark), (Offset(2), Offset(2)));
     });
 }
@@ -111,11 +113,11 @@ fn a_request_with_older_metadata_does_not_resume_a_frozen_copy() {
         rig.controller.append(changes.map(config).into());
         clock.sleep(Duration::from_secs(1)).await;
         let partition = broker.replicas.find(PartitionId { topic_id, partition: 0 }).expect("it is there");
-        partition.freeze_copy(partition.leader_epoch()).await.expect("frozen");
+        local_copy::freeze(&partition, partition.leader_epoch()).await.expect("frozen");
 
         let settings = partition.settings(&older, &broker.config.server, 1);
         assert!(settings.flush_on_acknowledge);
-        assert_eq!(partition.copy_end(), (CopyEnd::Frozen, true));
+        assert_eq!(local_copy::ending(&partition,), Some((CopyEnd::Frozen, true)));
         assert!(partition.forward_produce().is_none());
     });
 }

@@ -74,8 +74,8 @@ async fn try_append(rig: &Rig, batch: Batch) -> ErrorCode {
         now_ms: TIME_MS,
         requires_min_isr: false,
         leader_epoch: None,
-        expected_offset: None,
-        stream_shard: None,
+        conditions: Default::default(),
+        holders: None,
     };
     partition.append_as_leader(request).await.map_or_else(|error| error.code(), |_| ErrorCode::None)
 }

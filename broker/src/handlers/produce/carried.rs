@@ -8,6 +8,7 @@ use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::envelope_request::{CarriedBatch, CarriedRun};
 use protocol::messages::envelope_response::AppendResult;
+use protocol::messages::fetch_response::BatchReference;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use wire::{Context, Reply};
@@ -18,7 +19,8 @@ use crate::broker::Broker;
 use crate::clients::zones;
 use crate::cluster::topic_view::is_internal;
 use crate::parcels::{Appender, after_failure, fails_later_batches, failure};
-use crate::partition::{AppendError, AppendRequest, Carried, Partition, RequiredFlush};
+use crate::partition::{AppendError, AppendRequest, Holders, Partition, RequiredFlush};
+use crate::settings::write_policy::WriteConditions;
 
 /// Serves the calls of this broker to itself.
 pub fn appender(broker: &Arc<Broker>) -> Appender {
@@ -138,7 +140,7 @@ async fn append_one(
 ) -> (AppendResult, Option<RequiredFlush>) {
     let (index, settings) =
         (partition.id.partition, broker.logs.settings(partition, &broker.metadata.current()));
-    if settings.phase.is_some() && !broker.metadata.accepts_writes() {
+    if settings.writes.phase.is_some() && !broker.metadata.write_switch.is_on() {
         return (failure(ErrorCode::NotLeaderOrFollower, super::paired::STOPPED), None);
     }
     let space = broker.log_dirs.take_space(&partition.place().log_dir, batch.size_bytes() as u64);
@@ -156,17 +158,20 @@ async fn append_one(
         settings,
         requires_min_isr: carried.requires_min_isr,
         leader_epoch: None,
-        expected_offset: (carried.expected_offset != -1).then_some(Offset(carried.expected_offset)),
-        stream_shard: (carried.stream_shard >= 0).then_some(carried.stream_shard),
+        conditions: WriteConditions::new(carried.expected_offset, carried.stream_shard),
+        holders: holders_of(carried),
     };
-    let held =
-        Carried { parcel: carried.parcel, index: carried.index, holders: Arc::from(&carried.holders[..]) };
-    match partition.append_carried(request, (!held.holders.is_empty()).then_some(held)).await {
+    match partition.append_before_flush(request).await {
         Ok((appended, leader_epoch, flush)) => {
             (AppendResult { leader_epoch, ..result_of(accepted(index, &appended)) }, flush)
         }
         Err(error) => (result_of(failed(broker, partition, &error)), None),
     }
+}
+
+fn holders_of(carried: &CarriedBatch) -> Option<Box<Holders>> {
+    let reference = BatchReference { parcel: carried.parcel, index: carried.index, ..Default::default() };
+    (!carried.holders.is_empty()).then(|| Box::new(Holders { brokers: carried.holders.clone(), reference }))
 }
 
 fn result_of(response: PartitionProduceResponse) -> AppendResult {

@@ -34,7 +34,7 @@ impl Produce<'_> {
             && self.image.features.has_weir_formats_3()
             // Idempotent batches are decided without the partition's lock.
             && (self.acks == 0 || (lacks_sequence(records) && target.partition.is_in_isr()))
-            && target.partition.is_former_entry()
+            && target.partition.took_writes_as_follower()
     }
 
     /// Whether the producer's next batch may go to another broker, and overtake this one while it waits for the bucket.
@@ -127,7 +127,7 @@ impl Produce<'_> {
                 partition.metrics.failed_produce_requests.inc();
             } else if requires_min_isr {
                 let last_offset = Offset(result.base_offset + i64::from(header.last_offset_delta));
-                commit = partition.committed_at_entry(last_offset, result.leader_epoch).await;
+                commit = partition.committed_on_any_replica(last_offset, result.leader_epoch).await;
             }
             (response(partition.id.partition, result), CommitWait::Ready(commit))
         };

@@ -47,7 +47,11 @@ impl Produce<'_> {
             return true;
         }
         let Ok(partition) = self.partition(topic, data.index) else { return false };
-        let settings = self.settings(&partition);
-        settings.log.failover_epoch > 0 && partition.accepts_gap(header.producer_id.0, settings.log).await
+        let config = self.settings(&partition).log;
+        config.failover_epoch > 0
+            && partition
+                .query_log(move |log| log.accepts_gap(header.producer_id.0, &config))
+                .await
+                .unwrap_or(false)
     }
 }

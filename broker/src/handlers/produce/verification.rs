@@ -113,7 +113,7 @@ pub(super) async fn verify_batches(
             .await;
         target.origin = match &started {
             Ok(guard) => Ok(Origin::Transaction { guard: *guard }),
-            Err(error @ AppendError::Mirrored { .. }) => {
+            Err(AppendError::Refused(error)) if error.is_final() => {
                 Err((error.code(), Some(Str::from(error.to_string()))))
             }
             Err(error) => Err((error.code(), None)),

@@ -33,7 +33,7 @@ pub(super) async fn end(broker: &Broker, cx: &Context, refused: &[(PartitionId, 
             names.insert(topic.id, topic.name.clone());
         }
     }
-    if names.is_empty() || !broker.metadata.accepts_writes() {
+    if names.is_empty() || !broker.metadata.write_switch.is_on() {
         return;
     }
     let (broker_id, broker_epoch) = broker.link.registration();

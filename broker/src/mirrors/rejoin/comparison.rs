@@ -16,14 +16,15 @@ use wire::client::saved::Tail;
 use wire::client::{Cluster, ClusterError, EARLIEST, FetchOptions, NamedPartition};
 
 use super::RejoinError;
-use crate::partition::{MirrorError, Partition};
+use crate::mirrors::local_copy::MirrorError;
+use crate::partition::Partition;
 
 /// The records to save, and the offset at which the log is cut. None if the mirror can continue the log.
 pub(super) async fn compare(
     primary: &Cluster,
     partition: &Arc<Partition>,
 ) -> Result<Option<(Tail, Offset)>, RejoinError> {
-    let mut epochs = partition.epoch_starts().await?;
+    let mut epochs = partition.query_log(|log| log.leader_epochs().to_vec()).await?;
     let offsets = partition.leader_offsets().map_err(|_| MirrorError::Stale)?;
     let mut tail = Tail {
         partition: (partition.topic.clone(), partition.id.partition),

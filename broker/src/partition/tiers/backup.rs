@@ -118,7 +118,7 @@ impl Partition {
             if log.size_bytes() == 0 && start > log.log_end_offset() {
                 log.truncate_fully_and_start_at(fs, start, Authority::Empty)?;
             }
-            match log.append_as_mirror(
+            match log.append_copied(
                 fs,
                 block.slice(skipped_bytes..skipped_bytes + size_bytes),
                 now_ms,

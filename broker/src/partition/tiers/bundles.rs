@@ -42,7 +42,7 @@ impl Partition {
     }
 
     /// The records from `from` on, as if their segment had been closed at `end`. None unless they are stable and in one
-    /// segment, or if a mirror has replaced them.
+    /// segment, or if a copy has replaced them.
     pub async fn part_until(
         self: &Arc<Self>,
         from: Offset,

@@ -1,4 +1,4 @@
-//! Rebuilds the batches that a leader has replaced with references, from the parcels that this broker holds.
+//! Rebuilds the batches that a leader has replaced with references, from those that this broker holds.
 //!
 //! **Invariant:** the result has the bytes of the leader's log. If one batch is missing, the partition is fetched again.
 
@@ -10,24 +10,24 @@ use protocol::messages::fetch_response::{BatchReference, PartitionData};
 
 use crate::settings::broken::Broken;
 
-/// The parcels in the memory of this broker.
+/// The batches that reached this broker before their leader appended them.
 pub trait HeldBatches: Send + Sync {
     /// The batch as the leader has received it. A second call may return None.
-    fn take(&self, parcel: i64, index: i32) -> Option<Batch>;
+    fn take(&self, reference: &BatchReference) -> Option<Batch>;
 
     fn count_miss(&self);
 }
 
 /// Completes the records of a response. Returns false if that is impossible.
 pub(super) fn resolve(
-    parcels: &dyn HeldBatches,
+    memory: &dyn HeldBatches,
     broken: &Broken,
     data: &mut PartitionData,
     leader_epoch: i32,
 ) -> bool {
     let checks_crc = !broken.skips_rebuilt_crc;
     let held = |reference: &BatchReference| {
-        let batch = parcels.take(reference.parcel, reference.index)?;
+        let batch = memory.take(reference)?;
         (!checks_crc || is_referenced(&batch, reference)).then(|| stamp(batch, reference, leader_epoch))
     };
     // All are taken before the first miss counts, which releases their memory.
@@ -35,7 +35,7 @@ pub(super) fn resolve(
     let sent = data.records.take().unwrap_or_default().to_bytes().expect("fetched records are in memory");
     data.records = merge(referenced, sent).map(Records::from);
     if data.records.is_none() {
-        parcels.count_miss();
+        memory.count_miss();
     }
     data.records.is_some()
 }
@@ -64,8 +64,8 @@ fn merge(referenced: Vec<Option<Batch>>, sent: Bytes) -> Option<Bytes> {
         all.push(batch.ok()?);
     }
     all.sort_by_key(|batch| batch.header.base_offset);
-    let continues = |pair: &[Batch]| {
-        let (first, second) = (&pair[0].header, &pair[1].header);
+    let continues = |two: &[Batch]| {
+        let (first, second) = (&two[0].header, &two[1].header);
         first.next_offset() == second.base_offset && first.leader_epoch == second.leader_epoch
     };
     if !sent.rest().is_empty() || !all.windows(2).all(continues) {
@@ -97,7 +97,7 @@ mod tests {
     struct WrongBatch;
 
     impl HeldBatches for WrongBatch {
-        fn take(&self, _: i64, _: i32) -> Option<Batch> {
+        fn take(&self, _: &BatchReference) -> Option<Batch> {
             Some(Batch::empty(0..3))
         }
 

@@ -113,8 +113,8 @@ async fn exchange(
             responses.iter().any(|(_, data)| data.records.as_ref().is_some_and(|it| !it.is_empty()));
         due.received(responses.iter().map(|(index, _)| *index));
         let work = responses.into_iter();
-        let work =
-            work.map(|(index, data)| take_over(context, fetcher, &pipeline.node, &due.items[index], data));
+        let work = work
+            .map(|(index, data)| apply_response(context, fetcher, &pipeline.node, &due.items[index], data));
         if join_all(work).await.contains(&false) || pipeline.wants_bytes {
             return Ok(false);
         }
@@ -179,7 +179,7 @@ fn connect<'a>(
 }
 
 /// Applies the leader's response for one partition. Returns false if it was not applied.
-async fn take_over(
+async fn apply_response(
     context: &FetcherContext,
     fetcher: &Fetcher,
     node: &Node,

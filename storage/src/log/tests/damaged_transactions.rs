@@ -48,7 +48,7 @@ fn a_discarded_marker_is_written_again() {
             let bytes = fs.read_to_end(&segment_path("a-0", 0)).expect("read").into();
             let files = LogFiles { recovery_point: 0, ..files_of("b-0", false) };
             let mut replica = Log::open(fs, &files, &config(), 0).expect("it opens");
-            replica.append_as_mirror(fs, bytes, 0, &LogConfig::default()).expect("appended");
+            replica.append_copied(fs, bytes, 0, &LogConfig::default()).expect("appended");
             assert_eq!(aborted(fs, &replica), [(9, 2, 3), (9, 6, 7)], "{offset}");
             assert_eq!(replica.producers().open_transaction_count(), 0);
         });

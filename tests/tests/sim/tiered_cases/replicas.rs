@@ -1,5 +1,6 @@
 //! Replicas of tiered partitions move, fail and return.
 
+use broker::mirrors::local_copy;
 use bucket::sim::Outage;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
@@ -239,7 +240,7 @@ fn a_mirrors_copy_that_lost_its_disk_continues_at_the_end_of_the_tier() {
         case.start(11).await;
         let copy = case.replica(11);
         let position =
-            || copy.mirror_position(copy.leader_epoch()).map(|next| (next.offset.0, next.last_epoch));
+            || local_copy::position(&copy, copy.leader_epoch()).map(|next| (next.offset.0, next.last_epoch));
         assert_eq!(position(), None);
         case.cluster.store.end_outages();
         case.assert_log(0..30).await;

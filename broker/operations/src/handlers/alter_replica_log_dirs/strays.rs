@@ -90,7 +90,7 @@ fn adopting_replica(broker: &BrokerServer, id: PartitionId) -> Result<Arc<Partit
     let obstacle = if settings.tiering.is_some() || settings.backup.is_some() || replica.has_remote_records()
     {
         "the partition has records in the bucket; adopt the log as a new topic"
-    } else if settings.mirror.is_some() {
+    } else if settings.writes.mirror.is_some() {
         "a mirror writes the partition; adopt the log as a new topic"
     } else if broker.log_dir_moves.concerns(id) {
         "the replica is moving to another log dir"

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker::metrics::exposition::Pages;
 use broker::metrics::names;
 use broker::mirrors::CopyProgress;
+use broker::mirrors::local_copy;
 use broker::partition::Partition;
 use host::Instant;
 use metadata::pair::Pair;
@@ -47,7 +48,7 @@ pub(super) fn write(sources: &BrokerSources, pages: &mut Pages) {
         return;
     }
     let led = |partition: Arc<Partition>| {
-        let (mirror, _) = partition.led_copy()?;
+        let (mirror, _) = local_copy::mirror_of(&partition)?;
         let started = sources.mirrors.started(&mirror)?;
         Some(LedCopy { mirror, progress: sources.mirrors.progress(partition.id), partition, started })
     };

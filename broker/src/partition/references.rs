@@ -1,14 +1,13 @@
 //! The leader's list of uncommitted batches. It replaces those that a follower already holds with references.
 //!
 //! ```text
-//!   region     [batch 10][marker 14][batch 15]     the follower holds the parcels of both batches
+//!   region     [batch 10][marker 14][batch 15]     the follower already holds both batches
 //!   response   records: [marker 14]                references: 10, 15
 //! ```
 //! **Invariant:** the list has consecutive batches of one leader epoch, so their sizes give their places in a region.
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 
 use protocol::ids::Offset;
 use protocol::messages::fetch_response::BatchReference;
@@ -21,12 +20,12 @@ const BATCHES_MAX: usize = 16_384;
 /// The capacity that remains after a burst.
 const BATCHES_OF_IDLE_LIST: usize = 16;
 
-/// The place of a batch in a parcel, and the brokers that hold that parcel.
+/// The brokers that got a batch before the leader appended it.
 #[derive(Clone, Debug)]
-pub struct Carried {
-    pub parcel: i64,
-    pub index: i32,
-    pub holders: Arc<[i32]>,
+pub struct Holders {
+    pub brokers: Vec<i32>,
+    /// Where they find the batch. The leader adds the fields that its append decides.
+    pub reference: BatchReference,
 }
 
 #[derive(Debug)]
@@ -36,7 +35,7 @@ pub(super) struct RecentBatch {
     /// The checksum before the leader has set a timestamp.
     crc: u32,
     append_time_ms: i64,
-    carried: Option<Carried>,
+    holders: Option<Box<Holders>>,
 }
 
 impl RecentBatch {
@@ -44,10 +43,10 @@ impl RecentBatch {
         appended: &Appended,
         size_bytes: u64,
         crc: u32,
-        carried: Option<Carried>,
+        holders: Option<Box<Holders>>,
     ) -> RecentBatch {
         let offsets = appended.first_offset..appended.last_offset.next();
-        RecentBatch { offsets, size_bytes, crc, append_time_ms: appended.log_append_time_ms, carried }
+        RecentBatch { offsets, size_bytes, crc, append_time_ms: appended.log_append_time_ms, holders }
     }
 }
 
@@ -98,15 +97,13 @@ impl RecentBatches {
             if end > length {
                 break;
             }
-            if let Some(carried) = batch.carried.as_ref().filter(|it| it.holders.contains(&follower)) {
+            if let Some(holders) = batch.holders.as_ref().filter(|it| it.brokers.contains(&follower)) {
                 split.referenced_bytes += batch.size_bytes;
                 split.references.push(BatchReference {
-                    parcel: carried.parcel,
-                    index: carried.index,
                     base_offset: batch.offsets.start.0,
                     crc: batch.crc as i32,
                     append_time_ms: batch.append_time_ms,
-                    ..Default::default()
+                    ..holders.reference.clone()
                 });
             } else if let Some(last) = split.ranges.last_mut().filter(|last| last.end == at) {
                 last.end = end;
@@ -124,13 +121,14 @@ mod tests {
     use super::*;
 
     fn batch(offset: i64, holders: &[i32]) -> RecentBatch {
-        let carried = Some(Carried { parcel: 7, index: 0, holders: holders.into() });
+        let holders =
+            Some(Box::new(Holders { brokers: holders.to_vec(), reference: BatchReference::default() }));
         RecentBatch {
             offsets: Offset(offset)..Offset(offset + 1),
             size_bytes: 100,
             crc: 0,
             append_time_ms: -1,
-            carried,
+            holders,
         }
     }
 

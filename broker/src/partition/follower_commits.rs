@@ -27,9 +27,9 @@ enum Progress {
 }
 
 impl Partition {
-    pub(crate) fn is_former_entry(&self) -> bool {
+    pub(crate) fn took_writes_as_follower(&self) -> bool {
         let state = self.state();
-        state.membership.is_former_entry && state.membership.role == Role::Follower
+        state.membership.took_writes_as_follower && state.membership.role == Role::Follower
     }
 
     pub(crate) fn is_in_isr(&self) -> bool {
@@ -37,14 +37,14 @@ impl Partition {
         state.membership.isr.contains(&state.membership.node_id)
     }
 
-    /// Makes a follower ask for each new high watermark, although its topic uses the network.
+    /// Makes a follower ask for each new high watermark, although it no longer takes writes.
     pub(crate) fn watch_commits(&self) {
         let mut state = self.state();
         state.replication.read_at = Some(state.context.clock.now());
     }
 
     /// Cancellation is safe: it changes nothing.
-    pub(crate) async fn committed_at_entry(
+    pub(crate) async fn committed_on_any_replica(
         self: &Arc<Self>,
         last_offset: Offset,
         leader_epoch: i32,
