@@ -27,6 +27,7 @@ mod follower_commits;
 mod followers;
 mod isr;
 mod listing;
+mod local_read;
 mod measure;
 mod offset_lookup;
 mod patches;

@@ -1,19 +1,23 @@
-//! Reads records from one partition, from the disk or from tiered storage.
+//! Reads records from one partition, for a consumer or a follower.
+//!
+//! | `local_read.rs` returns | then |
+//! |---|---|
+//! | records | they are the result |
+//! | damage | the read waits briefly for a repair (`damage.rs`), and is repeated |
+//! | below the local start | the bucket has the records (`remote_reads.rs`) |
 
 use std::sync::Arc;
 
-use host::{DiskGone, FileRegion, Fs};
+use host::DiskGone;
+use protocol::Records;
 use protocol::ids::Offset;
 use protocol::messages::fetch_response::BatchReference;
-use protocol::{Chunk, Records, Region, bounds};
-use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits, Slice};
-use tiered::{Download, Lookup, RemoteError};
+use storage::{AbortedTransaction, AppendMark};
+use tiered::{Download, RemoteError};
 
 use super::followers::Follower;
-use super::references::Split;
-use super::remote_reads::RemoteSlice;
-use super::role::expected_epoch;
-use super::{Offsets, Partition, Role, State};
+use super::local_read::LocalRead;
+use super::{Offsets, Partition, Role};
 use crate::partition::waiters::Isolation;
 
 /// Why this replica does not serve a request for the partition.
@@ -112,15 +116,6 @@ pub enum Tier {
     Downloading(Download),
 }
 
-/// The result of a read from the local log.
-enum LocalRead {
-    Done(Fetched),
-    /// The headers of the records must be checked first.
-    Unchecked(Box<(Fetched, Check)>),
-    /// The offset is below the local log start.
-    Below(Offset, Offsets, ReadLimits),
-}
-
 impl Fetched {
     /// A result without records.
     pub fn nothing(offsets: Offsets) -> Fetched {
@@ -136,35 +131,6 @@ impl Fetched {
             left_out_bytes: 0,
             is_final: false,
             tier: Tier::Local,
-        }
-    }
-
-    fn set_records(&mut self, region: Option<FileRegion>, split: Option<Split>) {
-        self.records = records_of(region);
-        if let Some(split) = split
-            && let [Chunk::Region(all)] = self.records.chunks()
-        {
-            let rest = split.ranges.iter().map(|range| {
-                let (position, length) = (all.position + range.start, range.end - range.start);
-                Chunk::Region(Region { source: Arc::clone(&all.source), position, length })
-            });
-            self.records = Records::from(rest.collect::<Vec<_>>());
-            (self.references, self.referenced_bytes) = (split.references, split.referenced_bytes);
-        }
-    }
-}
-
-impl State {
-    fn decides_range(&self) -> bool {
-        self.membership.role == Role::Leader || self.context.broken.follower_decides_truncation
-    }
-
-    fn check_reader(&self, request: &ReadRequest) -> Result<(), LeaderError> {
-        match self.check_leader(expected_epoch(request.leader_epoch)) {
-            Err(LeaderError::NotLeader) if self.membership.role == Role::Follower && !request.leader_only => {
-                Ok(())
-            }
-            checked => checked,
         }
     }
 }
@@ -204,177 +170,38 @@ impl Partition {
         }
         let mut from = request.offset;
         loop {
-            let (local_start, offsets, limits) = match self.read_local(request, from).await {
-                Ok(LocalRead::Done(fetched)) => return Ok(fetched),
-                Ok(LocalRead::Below(local_start, offsets, limits)) => (local_start, offsets, limits),
-                Ok(LocalRead::Unchecked(unchecked)) => {
-                    let (fetched, check) = *unchecked;
-                    if Box::pin(self.passes(check)).await? {
-                        return Ok(fetched);
+            match self.read_local(request, from).await {
+                Ok(LocalRead::Records(Fetched { diverging: Some(_), .. }))
+                    if !self.state().decides_range() =>
+                {
+                    return Err(LeaderError::NotLeader.into());
+                }
+                Ok(LocalRead::Records(fetched)) => return Ok(fetched),
+                Ok(LocalRead::Damaged(error)) => {
+                    if !Box::pin(self.is_repaired(&error)).await {
+                        return Err(error.into());
                     }
-                    continue;
                 }
-                Err(ReadError::Io(error)) if Box::pin(self.is_repaired(&error)).await => continue,
+                Ok(LocalRead::BelowLocalStart(_)) if request.follower.is_some() => {
+                    return Err(ReadError::MovedToBucket);
+                }
+                Ok(LocalRead::BelowLocalStart(range)) => {
+                    match Box::pin(self.read_bucket(&request, from, &range)).await? {
+                        Some(fetched) => return Ok(fetched),
+                        None => from = range.local_start,
+                    }
+                }
+                Err(ReadError::OutOfRange) if self.may_exist_elsewhere(&request) => {
+                    return Err(LeaderError::NotLeader.into());
+                }
                 Err(error) => return Err(error),
-            };
-            let (slice, tier) = match Box::pin(self.read_remote((from, local_start), limits)).await? {
-                Lookup::Ready(Some(slice)) => (slice, Tier::Remote),
-                Lookup::Pending(download) => (RemoteSlice::default(), Tier::Downloading(download)),
-                Lookup::Ready(None) => {
-                    from = local_start;
-                    continue;
-                }
-            };
-            if request.checks_crcs && !Box::pin(self.is_cached_intact(&slice, (from, local_start))).await? {
-                continue;
             }
-            let aborted = (request.isolation == Isolation::ReadCommitted).then_some(slice.aborted);
-            return Ok(Fetched {
-                records: records_of(slice.region),
-                aborted,
-                tier,
-                ..Fetched::nothing(offsets)
-            });
         }
     }
 
-    async fn read_local(
-        self: &Arc<Self>,
-        request: ReadRequest,
-        from: Offset,
-    ) -> Result<LocalRead, ReadError> {
-        let partition = Arc::clone(self);
-        match self.disk().read(move |fs| partition.read_log(fs, &request, from)).await? {
-            // The leader may have an offset that a follower lacks. Both results would make the consumer move.
-            Err(ReadError::OutOfRange) | Ok(LocalRead::Done(Fetched { diverging: Some(_), .. }))
-                if !self.state().decides_range() =>
-            {
-                Err(LeaderError::NotLeader.into())
-            }
-            Err(ReadError::OutOfRange)
-                if request.follower.is_none() && self.state().is_copied_again(request.offset) =>
-            {
-                Err(LeaderError::NotLeader.into())
-            }
-            read => read,
-        }
+    /// Whether a consumer must retry an offset that this log lacks, instead of resetting its position.
+    fn may_exist_elsewhere(&self, request: &ReadRequest) -> bool {
+        let state = self.state();
+        !state.decides_range() || request.follower.is_none() && state.is_copied_again(request.offset)
     }
-
-    /// Serves a reader that is at the end of the log, without a disk job.
-    fn nothing_new(&self, request: &ReadRequest) -> Result<Option<Fetched>, ReadError> {
-        let mut state = self.state();
-        state.check_reader(request)?;
-        if state.membership.role == Role::Follower {
-            state.replication.read_at = Some(state.context.clock.now());
-        }
-        if let Some(follower) = request.follower
-            && (!state.membership.replicas.contains(&follower) || follower == state.membership.node_id)
-        {
-            return Err(ReadError::NotReplica(follower));
-        }
-        let offsets = state.offsets;
-        let readable_end = state.readable_end(request.isolation);
-        // Two logs are identical if their last records have the same offset and epoch.
-        let is_same_log = request.last_fetched_epoch < 0
-            || (request.offset == offsets.log_end && request.last_fetched_epoch == state.last_record_epoch);
-        let is_at_end = is_same_log
-            && (readable_end..=offsets.log_end).contains(&request.offset)
-            && request.offset >= offsets.log_start;
-        let aborted = (request.isolation == Isolation::ReadCommitted).then(Vec::new);
-        Ok(is_at_end.then_some(Fetched { aborted, ..Fetched::nothing(offsets) }))
-    }
-
-    fn read_log(&self, fs: &Fs, request: &ReadRequest, from: Offset) -> Result<LocalRead, ReadError> {
-        let mut log = self.log();
-        let (offsets, readable_end, new_replicas_start, last_epoch, has_references) = {
-            let state = self.state();
-            state.check_reader(request)?;
-            (
-                state.offsets,
-                state.readable_end(request.isolation),
-                state.tiers.new_replicas_start,
-                state.last_record_epoch,
-                request.takes_references
-                    && state.recent.covers(state.membership.leader_epoch, &state.offsets, from),
-            )
-        };
-        let mut fetched = Fetched::nothing(offsets);
-        if request.last_fetched_epoch >= 0 {
-            let end = match request.follower {
-                Some(_) => log.certain_end_of_leader_epoch(request.last_fetched_epoch),
-                None => log.end_of_leader_epoch(request.last_fetched_epoch),
-            };
-            let (epoch, end) = end.ok_or(ReadError::OutOfRange)?;
-            if request.last_fetched_epoch > log.latest_leader_epoch().unwrap_or(-1) {
-                return Err(ReadError::OutOfRange);
-            }
-            if epoch < request.last_fetched_epoch || end < request.offset {
-                fetched.diverging = Some((epoch, end));
-                return Ok(LocalRead::Done(fetched));
-            }
-        } else if request.follower.is_some()
-            && from == offsets.log_start
-            && new_replicas_start.is_some_and(|start| from < start)
-        {
-            return Err(ReadError::MovedToBucket);
-        }
-        let limits = ReadLimits {
-            upper: readable_end,
-            bytes_max: request.bytes_max,
-            at_least_one: request.at_least_one,
-        };
-        let slice = match self.read_slice(fs, &mut log, from, limits)? {
-            Read::Local(slice) => slice,
-            Read::Remote if request.follower.is_some() => return Err(ReadError::MovedToBucket),
-            Read::Remote => return Ok(LocalRead::Below(log.local_log_start_offset(), offsets, limits)),
-        };
-        let size = |slice: &Slice| slice.region.as_ref().map(|region| region.length);
-        let lacks_room = from < readable_end && !request.at_least_one;
-        let available_bytes = size(&slice).unwrap_or(if lacks_room { request.bytes_max } else { 0 });
-        let slice = if request.whole_batches { log.without_partial_batch(fs, slice)? } else { slice };
-        fetched.left_out_bytes = available_bytes - size(&slice).unwrap_or(0);
-        fetched.is_final = slice.region.is_some() && slice.base_offset < log.segment_start(readable_end);
-        if request.isolation == Isolation::ReadCommitted {
-            fetched.aborted = Some(log.aborted_in_slice(fs, from, &slice)?);
-        }
-        if request.follower.is_some() && slice.region.is_some() {
-            fetched.append_marks = log.append_marks(request.offset, bounds::APPEND_MARKS_MAX);
-            fetched.completes_epoch =
-                request.last_fetched_epoch == last_epoch.max(0) && log.ends_with(&slice);
-        }
-        // A follower cannot check offsets and epochs, and would store wrong ones. Uncommitted records are still cached.
-        let catches_up = request.follower.is_some() && from < offsets.high_watermark;
-        let depth =
-            if request.checks_crcs { Some(Depth::Records) } else { catches_up.then_some(Depth::Headers) };
-        let check = log.begin_slice_check(fs, &slice, depth)?;
-        let holder = request.follower.filter(|_| has_references).zip(size(&slice));
-        let split = holder.and_then(|(id, length)| self.state().recent.split(id, slice.base_offset, length));
-        drop(log);
-        fetched.set_records(slice.region, split);
-        Ok(match check {
-            Some(check) => LocalRead::Unchecked(Box::new((fetched, check))),
-            None => LocalRead::Done(fetched),
-        })
-    }
-
-    /// `Log::read`, which also reports the damage that it meets.
-    pub(super) fn read_slice(
-        &self,
-        fs: &Fs,
-        log: &mut Log,
-        from: Offset,
-        limits: ReadLimits,
-    ) -> Result<Read, storage::ReadError> {
-        log.read(fs, from, limits).inspect_err(|error| {
-            if matches!(error, storage::ReadError::Io(_)) {
-                self.note_damage(log);
-            }
-        })
-    }
-}
-
-fn records_of(region: Option<FileRegion>) -> Records {
-    region.map_or_else(Records::default, |FileRegion { file, position, length }| {
-        Records::from(vec![Chunk::Region(Region { source: Arc::new(file), position, length })])
-    })
 }

@@ -9,7 +9,9 @@ use protocol::ids::Offset;
 use storage::{AbortedTransaction, BatchList, FoundTimestamp, ReadLimits};
 use tiered::{CacheDir, CachedBlock, Lookup, RemoteError, RemoteLog, TimeQuery};
 
-use super::{OffsetError, Partition};
+use super::local_read::{RemoteRange, records_of};
+use super::waiters::Isolation;
+use super::{Fetched, OffsetError, Partition, ReadError, ReadRequest, Tier};
 
 /// Whole batches from one block.
 #[derive(Debug, Default)]
@@ -46,6 +48,27 @@ impl Partition {
         let ((result, end), block) = dir.disk.read(move |_| job(&block).map(|done| (done, block))).await??;
         remote.advance(&block, end, local_start, &dir);
         Ok(Lookup::Ready(Some(result)))
+    }
+
+    /// None if the bucket has no record from `from` to the local start.
+    pub(super) async fn read_bucket(
+        &self,
+        request: &ReadRequest,
+        from: Offset,
+        range: &RemoteRange,
+    ) -> Result<Option<Fetched>, ReadError> {
+        loop {
+            let (slice, tier) = match self.read_remote((from, range.local_start), range.limits).await? {
+                Lookup::Ready(Some(slice)) => (slice, Tier::Remote),
+                Lookup::Pending(download) => (RemoteSlice::default(), Tier::Downloading(download)),
+                Lookup::Ready(None) => return Ok(None),
+            };
+            if !request.checks_crcs || self.is_cached_intact(&slice, (from, range.local_start)).await? {
+                let aborted = (request.isolation == Isolation::ReadCommitted).then_some(slice.aborted);
+                let records = records_of(slice.region);
+                return Ok(Some(Fetched { records, aborted, tier, ..Fetched::nothing(range.offsets) }));
+            }
+        }
     }
 
     pub(super) async fn read_remote(
