@@ -52,7 +52,7 @@ use wire::client::Cluster;
 
 use copying::Copying;
 use partner::Partner;
-use producer::SourceProducer;
+pub(crate) use producer::SourceProducer;
 use rejoin::RunningRejoin;
 use status::MirrorStatus;
 

@@ -41,7 +41,7 @@ use self::holding::{BATCH_OVERHEAD_BYTES, Budget, Reservation};
 use self::policy::{Policy, RateMeter};
 use self::queues::{ConnectionKey, QueueKey, Queued, Queues, connection_key};
 pub(crate) use self::queues::{after_failure, fails_later_batches, failure};
-pub(crate) use self::routing::Route;
+pub(crate) use self::routing::Transport;
 use self::run_order::RunOrder;
 use self::transfer::Health;
 use crate::metrics::parcels::ParcelMetrics;
@@ -122,7 +122,7 @@ struct Carried {
 pub(crate) struct Submission {
     pub(crate) partition: PartitionId,
     pub(crate) batch: Batch,
-    pub(crate) route: Route,
+    pub(crate) transport: Transport,
     /// The conditions that the leader checks.
     pub(crate) conditions: CarriedBatch,
     pub(crate) transaction: Option<Transaction>,
@@ -181,7 +181,7 @@ impl Parcels {
         cx: &Context,
         submission: Submission,
     ) -> oneshot::Receiver<AppendResult> {
-        let Submission { partition, batch, route, conditions, transaction, disconnects_on_error } =
+        let Submission { partition, batch, transport, conditions, transaction, disconnects_on_error } =
             submission;
         let (clock, queue) = (self.logs.host.clock(), (connection_key(cx), partition));
         self.was_used.store(true, Ordering::Relaxed);
@@ -200,7 +200,7 @@ impl Parcels {
         let queued =
             Queued { contents: Arc::clone(&contents), conditions, transaction, producer, is_resent: false };
         let mut state = self.state.lock();
-        if state.queues.push(queued) && state.pack(contents, route, clock.now()) {
+        if state.queues.push(queued) && state.pack(contents, transport, clock.now()) {
             self.changed.notify_one();
         }
         result
@@ -264,8 +264,8 @@ impl Parcels {
 
 impl State {
     /// Adds a queued batch to the open parcel, unless it is direct. Returns whether `Parcels::run` has new work.
-    fn pack(&mut self, contents: Arc<Contents>, route: Route, now: Instant) -> bool {
-        let Route::Bucket { receivers, saved_bytes, is_forced } = route else {
+    fn pack(&mut self, contents: Arc<Contents>, transport: Transport, now: Instant) -> bool {
+        let Transport::Bucket { receivers, saved_bytes, is_forced } = transport else {
             self.queues.release(&contents, None);
             return true;
         };

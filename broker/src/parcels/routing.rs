@@ -19,7 +19,7 @@ const COMMIT_TIME_MIN: Duration = Duration::from_millis(250);
 /// `weir.replication.bucket.break.even.bytes` assumes replicas in this number of other zones.
 const BREAK_EVEN_ZONES: usize = 2;
 
-pub(crate) enum Route {
+pub(crate) enum Transport {
     /// The batch travels in the append call.
     Direct,
     Bucket {
@@ -61,7 +61,7 @@ impl Parcels {
         (id, via): (PartitionId, Via),
         bytes: usize,
         timeout: Duration,
-    ) -> Route {
+    ) -> Transport {
         let (config, now) = (&self.logs.config, self.logs.host.clock().now());
         let isr = image.topics.partition(id.topic_id, id.partition).map_or(&[][..], |it| &it.isr[..]);
         let mut receivers: Vec<i32> = isr.iter().copied().filter(|id| *id != config.node_id).collect();
@@ -74,7 +74,7 @@ impl Parcels {
         let (settings, state) = (guard.settings, &mut *guard);
         if self.bucket.is_none() && is_forced && !receivers.is_empty() {
             self.metrics.fallback_bytes.inc_by(bytes as u64);
-            return Route::Direct;
+            return Transport::Direct;
         }
         if self.bucket.is_none()
             || receivers.is_empty()
@@ -82,7 +82,7 @@ impl Parcels {
             || (!is_forced && saved_bytes == 0)
         {
             self.metrics.direct_bytes.inc_by(bytes as u64);
-            return Route::Direct;
+            return Transport::Direct;
         }
         let delay_max = settings.window + settings.delivery_timeout;
         let (uses_bucket, is_slowed) = if timeout < delay_max + COMMIT_TIME_MIN {
@@ -106,15 +106,15 @@ impl Parcels {
         }
         if !uses_bucket {
             self.metrics.direct_bytes.inc_by(bytes as u64);
-            return Route::Direct;
+            return Transport::Direct;
         }
         if state.uploads.is_bypassed() {
             if state.uploads.begin_probe(now) {
                 drop(self.logs.host.spawn("parcel probe", Arc::clone(self).probe(settings.delivery_timeout)));
             }
             self.metrics.fallback_bytes.inc_by(bytes as u64);
-            return Route::Direct;
+            return Transport::Direct;
         }
-        Route::Bucket { receivers, saved_bytes, is_forced }
+        Transport::Bucket { receivers, saved_bytes, is_forced }
     }
 }

@@ -13,8 +13,9 @@ use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use wire::{Context, Reply};
 
+use super::append;
+use super::response::{accepted, explained, failed};
 use super::verification::{Target, verify_batches};
-use super::{accepted, explained, failed};
 use crate::broker::Broker;
 use crate::clients::zones;
 use crate::cluster::topic_view::is_internal;
@@ -140,13 +141,6 @@ async fn append_one(
 ) -> (AppendResult, Option<RequiredFlush>) {
     let (index, settings) =
         (partition.id.partition, broker.logs.settings(partition, &broker.metadata.current()));
-    if settings.writes.phase.is_some() && !broker.metadata.write_switch.is_on() {
-        return (failure(ErrorCode::NotLeaderOrFollower, super::paired::STOPPED), None);
-    }
-    let space = broker.log_dirs.take_space(&partition.place().log_dir, batch.size_bytes() as u64);
-    if let Err(why) = space {
-        return (result_of(explained(index, (ErrorCode::KafkaStorageError, Some(why)))), None);
-    }
     let origin = match origin {
         Ok(origin) => *origin,
         Err(refusal) => return (result_of(explained(index, refusal.clone())), None),
@@ -161,11 +155,11 @@ async fn append_one(
         conditions: WriteConditions::new(carried.expected_offset, carried.stream_shard),
         holders: holders_of(carried),
     };
-    match partition.append_before_flush(request).await {
+    match append(broker, partition, request).await {
         Ok((appended, leader_epoch, flush)) => {
             (AppendResult { leader_epoch, ..result_of(accepted(index, &appended)) }, flush)
         }
-        Err(error) => (result_of(failed(broker, partition, &error)), None),
+        Err(response) => (result_of(*response), None),
     }
 }
 

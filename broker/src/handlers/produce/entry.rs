@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::zones::Via;
-use protocol::batch::{Batch, BatchHeader};
+use protocol::batch::Batch;
 use protocol::ids::Offset;
 use protocol::messages::envelope_request::CarriedBatch;
 use protocol::messages::envelope_response::AppendResult;
@@ -12,12 +12,13 @@ use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::{ErrorCode, Str};
 
+use super::Produce;
 use super::verification::{Target, Verifier};
-use super::{PendingCommit, Produce, ResponseIndex, Waiting, refused};
+use super::waiting::LaterAppend;
 use crate::clients::steering;
-use crate::parcels::{Parcels, Route, Submission, Transaction, failure};
+use crate::parcels::{Parcels, Submission, Transaction, Transport, failure};
 use crate::partition::waiters::Commit;
-use crate::partition::{CommitWait, Partition, Role};
+use crate::partition::{AppendRequest, CommitWait, Partition, Role};
 use crate::settings::topic_settings::TopicSettings;
 
 impl Produce<'_> {
@@ -29,17 +30,17 @@ impl Produce<'_> {
     /// Whether a former entry passes the batch on, until its producer refreshes the metadata. After a rejection, a
     /// producer with `acks=0` would lose the batch, and one without sequences would retry it behind later ones.
     #[inline]
-    fn is_left_behind(&self, target: &Target, records: &[u8]) -> bool {
+    fn is_left_behind(&self, target: &Target, batch: &Batch) -> bool {
         self.broker.parcels.was_used()
             && self.image.features.has_weir_formats_3()
             // Idempotent batches are decided without the partition's lock.
-            && (self.acks == 0 || (lacks_sequence(records) && target.partition.is_in_isr()))
+            && (self.acks == 0 || (!batch.header.has_producer_id() && target.partition.is_in_isr()))
             && target.partition.took_writes_as_follower()
     }
 
     /// Whether the producer's next batch may go to another broker, and overtake this one while it waits for the bucket.
-    fn is_about_to_move(&self, partition: &Partition, records: &[u8]) -> bool {
-        lacks_sequence(records)
+    fn is_about_to_move(&self, partition: &Partition, batch: &Batch) -> bool {
+        !batch.header.has_producer_id()
             && steering::sends_elsewhere(&self.broker.config, self.image, self.cx, partition.id)
     }
 
@@ -53,46 +54,52 @@ impl Produce<'_> {
 
     /// None if the batch goes straight to the log.
     #[inline]
-    pub(super) fn route(&self, target: &Target, settings: &TopicSettings, records: &[u8]) -> Option<Route> {
+    pub(super) fn transport(&self, target: &Target, request: &AppendRequest) -> Option<Transport> {
+        let AppendRequest { batch, settings, .. } = request;
         match target.verifier {
             Verifier::ThisRequest => None,
-            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target, records) => None,
-            Verifier::None | Verifier::AppendCall { .. } => self.route_at_entry(target, settings, records),
+            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target, batch) => None,
+            Verifier::None | Verifier::AppendCall { .. } => self.transport_at_entry(target, settings, batch),
         }
     }
 
-    fn route_at_entry(&self, target: &Target, settings: &TopicSettings, records: &[u8]) -> Option<Route> {
+    fn transport_at_entry(
+        &self,
+        target: &Target,
+        settings: &TopicSettings,
+        batch: &Batch,
+    ) -> Option<Transport> {
         let (parcels, id) = (&self.broker.parcels, target.partition.id);
         if parcels.is_entry(self.image, id, settings) {
-            let timeout = if self.is_about_to_move(&target.partition, records) {
+            let timeout = if self.is_about_to_move(&target.partition, batch) {
                 Duration::ZERO
             } else if self.acks == 0 {
                 Duration::MAX
             } else {
                 Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0))
             };
-            let route = parcels.route(self.cx, self.image, (id, settings.via), records.len(), timeout);
-            if matches!(route, Route::Bucket { .. }) || target.partition.role() != Role::Leader {
-                return Some(route);
+            let transport =
+                parcels.route(self.cx, self.image, (id, settings.via), batch.size_bytes(), timeout);
+            if matches!(transport, Transport::Bucket { .. }) || target.partition.role() != Role::Leader {
+                return Some(transport);
             }
         }
         (matches!(target.verifier, Verifier::AppendCall { .. })
             || parcels.has_queue(self.cx, id)
-            || self.is_left_behind(target, records))
-        .then_some(Route::Direct)
+            || self.is_left_behind(target, batch))
+        .then_some(Transport::Direct)
     }
 
-    /// Returns a placeholder, which `wait_for_commits` replaces.
     pub(super) async fn enqueue(
         &self,
         target: &Target,
         data: &PartitionProduceData,
-        (batch, route): (Batch, Route),
-        (waiting, at): (&mut Waiting, ResponseIndex),
-    ) -> PartitionProduceResponse {
-        let (partition, header, requires_min_isr) =
-            (Arc::clone(&target.partition), batch.header, self.acks == -1);
-        let settings = self.settings(&partition);
+        request: AppendRequest,
+        transport: Transport,
+    ) -> LaterAppend {
+        let AppendRequest { batch, settings, requires_min_isr, .. } = request;
+        let partition = Arc::clone(&target.partition);
+        let header = batch.header;
         if requires_min_isr && settings.via == Via::Network {
             partition.watch_commits();
         }
@@ -113,14 +120,13 @@ impl Produce<'_> {
         let submission = Submission {
             partition: partition.id,
             batch,
-            route,
+            transport,
             conditions,
             transaction,
             disconnects_on_error,
         };
         let result = self.broker.parcels.submit(self.cx, submission).await;
-        let pending = PendingCommit::new(at, CommitWait::Ready(Commit::Lost), &partition, settings);
-        let source = async move {
+        Box::pin(async move {
             let result = result.await.unwrap_or_else(|_| failure(ErrorCode::NotLeaderOrFollower, ""));
             let mut commit = Commit::Reached;
             if result.error_code != ErrorCode::None.code() {
@@ -130,15 +136,8 @@ impl Produce<'_> {
                 commit = partition.committed_on_any_replica(last_offset, result.leader_epoch).await;
             }
             (response(partition.id.partition, result), CommitWait::Ready(commit))
-        };
-        waiting.commits.push(PendingCommit { source: Some(Box::pin(source)), requires_min_isr, ..pending });
-        waiting.has_queued = true;
-        refused(data.index, ErrorCode::None)
+        })
     }
-}
-
-fn lacks_sequence(records: &[u8]) -> bool {
-    BatchHeader::read(records).is_ok_and(|header| !header.has_producer_id())
 }
 
 fn response(index: i32, result: AppendResult) -> PartitionProduceResponse {

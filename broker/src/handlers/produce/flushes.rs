@@ -7,7 +7,8 @@ use host::Task;
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::PartitionProduceResponse;
 
-use super::{ResponseIndex, failed};
+use super::ResponseIndex;
+use super::response::failed;
 use crate::broker::Broker;
 use crate::partition::{AppendError, RequiredFlush};
 

@@ -9,12 +9,10 @@ use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, Str};
 use wire::Context;
 
+use super::admission::STOPPED;
 use super::{Produce, records, written_topics};
 use crate::broker::Broker;
 use crate::handlers::standby::retire_connection;
-
-pub(super) const STOPPED: &str =
-    "this cluster of a pair does not accept writes now; `weir mirror list` shows its role";
 
 /// Whether the batches of a request must be rejected.
 pub(super) fn is_stopped(broker: &Broker, cx: &Context) -> bool {
