@@ -76,7 +76,7 @@ const CHANGES: [ApiKey; 26] = [
 
 /// Requests that filter their response by permission, or try several permissions in turn. A failed check is not logged
 /// as a denial.
-const FILTERING_REQUESTS: [ApiKey; 10] = [
+pub(crate) const FILTERING_REQUESTS: [ApiKey; 10] = [
     ApiKey::ConsumerGroupDescribe,
     ApiKey::DescribeCluster,
     ApiKey::DescribeGroups,

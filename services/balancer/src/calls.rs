@@ -44,14 +44,14 @@ impl Balancer {
             Received::Maintenance(_) => Operation::Alter,
             Received::Probe | Received::ProbePeers => Operation::ClusterAction,
         };
-        if !cx.allowed(operation, Resource::CLUSTER) {
-            let message = format!(
-                "{} is not authorized: this needs the permission {} on the cluster",
-                cx.principal,
-                operation.name()
-            );
-            return Err(Refusal::Forbidden(message));
-        }
+        security::authorize_call(
+            cx,
+            self.config.audit_log.as_deref(),
+            "Balancer",
+            operation,
+            Resource::CLUSTER,
+        )
+        .map_err(|missing| Refusal::Forbidden(missing.0))?;
         Ok(match call {
             Received::Status => reply(&BalancerStatus, self.current_status()),
             Received::Moves => {

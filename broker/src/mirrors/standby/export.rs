@@ -32,9 +32,14 @@ impl Mirrors {
         cx: &Context,
         call: ObjectCall,
     ) -> Result<Bytes, Failure> {
-        if !cx.allowed(Operation::Alter, Resource::CLUSTER) {
-            return Err(Failure::Denied(format!("{} lacks ALTER on the cluster", cx.principal)));
-        }
+        security::authorize_call(
+            cx,
+            context.config.audit_log.as_deref(),
+            "PairObjects",
+            Operation::Alter,
+            Resource::CLUSTER,
+        )
+        .map_err(|missing| Failure::Denied(missing.0))?;
         let image = context.metadata.applied();
         let unpaired = || Failure::Refused("the cluster does not belong to a pair".to_owned());
         let pair = image.configs.pair().ok_or_else(unpaired)?;

@@ -199,12 +199,18 @@ impl Dispatcher {
 
     fn check(&self, cx: &Context, call: &str, operation: Operation, name: &str) -> Result<(), Refusal> {
         deliveries::check_name(name).map_err(Refusal::Invalid)?;
-        let group = group_of(name);
-        if cx.allowed(operation, Resource::group(&group)) {
-            return Ok(());
-        }
-        self.audit(cx, call, operation, Resource::group(&group));
-        Err(Refusal::Forbidden(format!("{} lacks {operation:?} on the group {group}", cx.principal)))
+        self.authorize(cx, call, operation, Resource::group(&group_of(name)))
+    }
+
+    fn authorize(
+        &self,
+        cx: &Context,
+        call: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        security::authorize_call(cx, self.context.audit_log.as_deref(), call, operation, resource)
+            .map_err(|missing| Refusal::Forbidden(missing.0))
     }
 
     fn check_worker(&self, cx: &Context, is_inter_broker: bool) -> Result<(), Refusal> {
@@ -231,15 +237,14 @@ impl Dispatcher {
                 image.topics.iter().map(|it| it.name.as_str()).filter(|it| selection.matches(it)).collect()
             }
         };
-        let Some(denied) = topics.into_iter().find(|it| !cx.allowed(Operation::Read, Resource::topic(it)))
-        else {
-            return Ok(());
-        };
-        self.audit(cx, TEST, Operation::Read, Resource::topic(denied));
-        Err(Refusal::Forbidden(match selection.topic() {
-            Some(topic) => format!("{} lacks Read on the topic {topic}", cx.principal),
-            None => format!("{} lacks Read on a topic that the pattern matches", cx.principal),
-        }))
+        let may_read = |topic| self.authorize(cx, TEST, Operation::Read, Resource::topic(topic));
+        topics.into_iter().try_for_each(may_read).map_err(|refusal| match selection.topic() {
+            Some(_) => refusal,
+            // The user may not know that this topic exists.
+            None => {
+                Refusal::Forbidden(format!("{} lacks Read on a topic that the pattern matches", cx.principal))
+            }
+        })
     }
 }
 

@@ -58,11 +58,9 @@ fn log_change(broker: &BrokerServer, cx: &Context, report: &Report) {
 
 /// A relayed call needs the same permission in both clusters: here of the caller, and there of the mirror's user.
 fn authorize(broker: &BrokerServer, cx: &Context, call: &Call) -> Result<(), Failure> {
-    let require = |operation: Operation, name: &str| match cx.allowed(operation, Resource::CLUSTER) {
-        true => Ok(()),
-        false => {
-            Err(Failure::Denied(format!("{} lacks {name} on cluster {}", cx.principal, broker.cluster_id)))
-        }
+    let require = |operation| {
+        security::authorize_call(cx, broker.config.audit_log.as_deref(), "Pair", operation, Resource::CLUSTER)
+            .map_err(|missing| Failure::Denied(format!("{missing} {}", broker.cluster_id)))
     };
     let not_relayed = || Failure::Refused("this call cannot be passed to the partner".to_owned());
     match call {
@@ -71,12 +69,12 @@ fn authorize(broker: &BrokerServer, cx: &Context, call: &Call) -> Result<(), Fai
             Call::Change(change) if matches!(change.step, Step::Create(_)) => Err(not_relayed()),
             _ => authorize(broker, cx, inner),
         },
-        Call::Status | Call::Progress => require(Operation::Describe, "DESCRIBE"),
+        Call::Status | Call::Progress => require(Operation::Describe),
         Call::Change(change) if matches!(change.step, Step::Create(_) | Step::Dissolve) => {
-            require(Operation::Alter, "ALTER")?;
-            require(Operation::AlterConfigs, "ALTER_CONFIGS")
+            require(Operation::Alter)?;
+            require(Operation::AlterConfigs)
         }
-        _ => require(Operation::Alter, "ALTER"),
+        _ => require(Operation::Alter),
     }
 }
 

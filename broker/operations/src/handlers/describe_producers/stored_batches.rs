@@ -56,33 +56,21 @@ pub(super) async fn handle(
     response
 }
 
-fn authorize(cx: &Context, action: i8, topic: &str) -> Result<(), Refusal> {
-    let (operation, resource, error, needed) = match action {
-        FIND_LOST | VERIFY | COMPARE | COMPARE_BUCKET => (
-            Operation::Alter,
-            Resource::topic(topic),
-            ErrorCode::TopicAuthorizationFailed,
-            "ALTER on the topic",
-        ),
-        DISCARD | DISCARD_FORCED | DISCARD_LOST | DISCARD_LOST_FORCED => (
-            Operation::Delete,
-            Resource::topic(topic),
-            ErrorCode::TopicAuthorizationFailed,
-            "DELETE on the topic",
-        ),
-        COPY | DIGEST | LIST_BATCHES | LIST_RECORDS => (
-            Operation::ClusterAction,
-            Resource::CLUSTER,
-            ErrorCode::ClusterAuthorizationFailed,
-            "CLUSTER_ACTION",
-        ),
+fn authorize(broker: &BrokerServer, cx: &Context, action: i8, topic: &str) -> Result<(), Refusal> {
+    let (operation, resource, error) = match action {
+        FIND_LOST | VERIFY | COMPARE | COMPARE_BUCKET => {
+            (Operation::Alter, Resource::topic(topic), ErrorCode::TopicAuthorizationFailed)
+        }
+        DISCARD | DISCARD_FORCED | DISCARD_LOST | DISCARD_LOST_FORCED => {
+            (Operation::Delete, Resource::topic(topic), ErrorCode::TopicAuthorizationFailed)
+        }
+        COPY | DIGEST | LIST_BATCHES | LIST_RECORDS => {
+            (Operation::ClusterAction, Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed)
+        }
         _ => return Err((ErrorCode::InvalidRequest, format!("Unknown batch action {action}."))),
     };
-    if cx.allowed(operation, resource) {
-        Ok(())
-    } else {
-        Err((error, format!("This requires the permission {needed}.")))
-    }
+    security::authorize_call(cx, broker.config.audit_log.as_deref(), "StoredBatches", operation, resource)
+        .map_err(|missing| (error, missing.0))
 }
 
 async fn serve(
@@ -91,7 +79,7 @@ async fn serve(
     request: &DescribeProducersRequest,
     (topic, index): (&str, i32),
 ) -> Result<PartitionResponse, Refusal> {
-    authorize(cx, request.batch_action, topic)?;
+    authorize(broker, cx, request.batch_action, topic)?;
     let topic_id =
         broker.metadata.current().topics.id(topic).filter(|id| [Uuid::ZERO, *id].contains(&request.topic_id));
     let topic_id =
