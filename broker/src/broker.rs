@@ -8,7 +8,7 @@ use metadata::{Endpoint, Image, Topic};
 use protocol::{ErrorCode, Str, Uuid};
 use security::ClientQuotas;
 use wire::client::ClientSecurity;
-use wire::{BoxFuture, Context, Resource, ResourceType, Table};
+use wire::{BoxFuture, Context, Resource, ResourceType};
 
 use crate::clients::fetch_sessions::FetchSessions;
 use crate::clients::lifecycle::Lifecycle;
@@ -18,6 +18,7 @@ use crate::cluster::metadata_cache::MetadataCache;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::console_users::ConsoleUsers;
 use crate::disks::log_dirs::LogDirs;
+use crate::dispatch::Apis;
 use crate::group_coordinator::GroupCoordinator;
 use crate::group_lag::GroupLag;
 use crate::metrics::Metrics;
@@ -75,7 +76,7 @@ pub struct Broker {
     pub group_lag: Arc<GroupLag>,
     pub mirrors: Arc<Mirrors>,
     /// The supported APIs, which ApiVersions lists.
-    pub table: Arc<Table<Broker>>,
+    pub apis: Apis,
     pub endpoints: Vec<Endpoint>,
     pub console_users: ConsoleUsers,
     pub local_configs: security::LocalConfigs,

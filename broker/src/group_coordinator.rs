@@ -124,26 +124,11 @@ impl GroupCoordinator {
         self.check_feature(SHARE_VERSION, true)
     }
 
-    /// Whether the cluster waits for a restore. A consumer would find no offset, and commit another position.
+    /// Whether the cluster waits for a restore.
     pub(crate) fn awaits_restore(&self) -> bool {
         let Groups { metadata, broker, .. } = self.kind();
         ConfigLayers::new(&metadata.current(), &broker.server, broker.node_id)
             .is_on("weir.remote.restore.pending")
-    }
-
-    /// Rejects a member with a retriable error while the cluster waits for a restore. The sessions of earlier members
-    /// expire, so that the restore can commit offsets.
-    pub(crate) fn check_restored(&self) -> Result<(), ErrorCode> {
-        if self.awaits_restore() { Err(ErrorCode::CoordinatorLoadInProgress) } else { Ok(()) }
-    }
-
-    /// The same for a heartbeat. A member of the lost cluster must join again, because its group will not exist.
-    pub(crate) fn check_restored_for(&self, member_epoch: i32) -> Result<(), ErrorCode> {
-        match member_epoch {
-            ..0 => Ok(()),
-            0 => self.check_restored(),
-            1.. => self.check_restored().map_err(|_| ErrorCode::UnknownMemberId),
-        }
     }
 
     fn check_feature(&self, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {

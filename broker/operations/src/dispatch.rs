@@ -7,6 +7,8 @@
 use std::sync::{Arc, Weak};
 
 use broker::Broker;
+use broker::dispatch::{Apis, Row};
+use broker::handlers::access::Access::*;
 use protocol::{ApiKey, Request};
 use wire::{Api, Context, Reply, Table};
 
@@ -14,8 +16,9 @@ use crate::handlers::*;
 use crate::server::BrokerServer;
 
 /// The APIs that the broker's listeners serve.
-pub fn table(server: &Weak<BrokerServer>) -> Table<Broker> {
-    Table::new(broker::dispatch::rows().chain(administration(server)).chain(forwarded()))
+pub fn table(server: &Weak<BrokerServer>) -> Apis {
+    let forwarded = forwarded().into_iter().map(|api| (Forward, api));
+    Apis::with(administration(server).into_iter().chain(forwarded))
 }
 
 /// A row whose handler also needs the state of background tasks. The reference is weak, because the server owns the table.
@@ -35,35 +38,35 @@ fn with_server<R: Request, F: Future<Output = Reply<R::Response>> + Send + 'stat
     })
 }
 
-fn administration(server: &Weak<BrokerServer>) -> Vec<Api<Broker>> {
+fn administration(server: &Weak<BrokerServer>) -> Vec<Row> {
     vec![
-        Api::new(describe_acls::handle),
-        Api::new(describe_configs::handle),
-        with_server(server, alter_replica_log_dirs::handle),
-        with_server(server, describe_log_dirs::handle),
-        Api::new(describe_delegation_token::handle),
-        Api::new(describe_client_quotas::handle),
-        Api::new(describe_user_scram_credentials::handle),
-        with_server(server, describe_cluster::handle),
-        Api::new(get_telemetry_subscriptions::handle),
-        Api::new(push_telemetry::handle),
-        Api::new(list_config_resources::handle),
-        Api::new(describe_topic_partitions::handle),
-        Api::new(delete_records::handle),
-        Api::new(describe_groups::handle),
-        Api::new(list_groups::handle),
-        Api::new(delete_groups::handle),
-        Api::new(offset_delete::handle),
-        Api::new(consumer_group_describe::handle),
-        Api::new(streams_group_describe::handle),
-        Api::new(streams_group_topology_description_update::handle),
-        Api::new(share_group_describe::handle),
-        Api::new(describe_share_group_offsets::handle),
-        Api::new(alter_share_group_offsets::handle),
-        Api::new(delete_share_group_offsets::handle),
-        with_server(server, describe_producers::handle),
-        Api::new(describe_transactions::handle),
-        Api::new(list_transactions::handle),
+        (Always, Api::new(describe_acls::handle)),
+        (Always, Api::new(describe_configs::handle)),
+        (Always, with_server(server, alter_replica_log_dirs::handle)),
+        (Always, with_server(server, describe_log_dirs::handle)),
+        (Always, Api::new(describe_delegation_token::handle)),
+        (Always, Api::new(describe_client_quotas::handle)),
+        (Always, Api::new(describe_user_scram_credentials::handle)),
+        (Always, with_server(server, describe_cluster::handle)),
+        (Always, Api::new(get_telemetry_subscriptions::handle)),
+        (Always, Api::new(push_telemetry::handle)),
+        (Always, Api::new(list_config_resources::handle)),
+        (Always, Api::new(describe_topic_partitions::handle)),
+        (Write, Api::new(delete_records::handle)),
+        (Always, Api::new(describe_groups::handle)),
+        (Always, Api::new(list_groups::handle)),
+        (Coordinate, Api::new(delete_groups::handle)),
+        (Coordinate, Api::new(offset_delete::handle)),
+        (Always, Api::new(consumer_group_describe::handle)),
+        (Always, Api::new(streams_group_describe::handle)),
+        (Always, Api::new(streams_group_topology_description_update::handle)),
+        (Always, Api::new(share_group_describe::handle)),
+        (Always, Api::new(describe_share_group_offsets::handle)),
+        (Commit, Api::new(alter_share_group_offsets::handle)),
+        (Coordinate, Api::new(delete_share_group_offsets::handle)),
+        (Always, with_server(server, describe_producers::handle)),
+        (Always, Api::new(describe_transactions::handle)),
+        (Always, Api::new(list_transactions::handle)),
     ]
 }
 

@@ -28,7 +28,7 @@ pub async fn handle(
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = broker.check_coordinates(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         return Reply::Now(response(error));
     }
     let topic = InternalTopic::ConsumerOffsets;

@@ -80,7 +80,7 @@ fn add(
             ErrorCode::TransactionalIdAuthorizationFailed
         } else if !may_write(&partition.0) {
             ErrorCode::TopicAuthorizationFailed
-        } else if let Err(error) = broker.check_coordinates(cx) {
+        } else if let Err(error) = broker.check_access(cx) {
             error
         } else if !broker.transactions.knows(partition) {
             ErrorCode::UnknownTopicOrPartition

@@ -17,7 +17,7 @@ pub async fn handle(
     cx: Context,
     request: ApiVersionsRequest,
 ) -> Reply<ApiVersionsResponse> {
-    let mut response = api_versions_response(&broker.table, &cx, &request);
+    let mut response = api_versions_response(&broker.apis.table, &cx, &request);
     if response.error_code != ErrorCode::None.code() {
         return Reply::Now(response);
     }

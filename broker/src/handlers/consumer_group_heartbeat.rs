@@ -9,6 +9,7 @@ use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRe
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::access::Access;
 use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted, protection};
 
@@ -31,10 +32,7 @@ pub async fn handle(
     if let Err(refusal) = protection::check_use(&broker.metadata.current(), &group) {
         return Reply::Now(refused(refusal));
     }
-    if let Err(error) = broker.groups.check_restored_for(request.member_epoch) {
-        return Reply::Now(refused(error));
-    }
-    if let Err(error) = broker.check_members(&cx) {
+    if let Err(error) = broker.check_access_as(&cx, Access::of_member_epoch(request.member_epoch)) {
         return Reply::Now(refused(error));
     }
     // A member joins with epoch 0.

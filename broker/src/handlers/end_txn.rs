@@ -33,7 +33,7 @@ async fn end(broker: &Broker, cx: &Context, request: &EndTxnRequest) -> Result<P
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    broker.check_coordinates(cx)?;
+    broker.check_access(cx)?;
     let end = |spare_id, ticket| TransactionOperation::End {
         transactional_id: id.clone(),
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },

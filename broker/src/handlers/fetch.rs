@@ -202,7 +202,7 @@ impl Fetch {
         }
         if follower.is_none() && request.session_epoch > 0 {
             // The client must name all partitions, so that each of them gets an error.
-            broker.check_reads(&cx).map_err(|_| ErrorCode::FetchSessionIdNotFound)?;
+            broker.check_access(&cx).map_err(|_| ErrorCode::FetchSessionIdNotFound)?;
         }
         let requested = session_request(&image, &cx, follower, request);
         let has_invalid_bytes_max = requested.terms.has_invalid_bytes_max;
@@ -316,7 +316,7 @@ impl Fetch {
             return Err(ErrorCode::InconsistentTopicId);
         }
         if self.follower.is_none() {
-            self.broker.check_reads(&self.cx)?;
+            self.broker.check_access(&self.cx)?;
         }
         let id = PartitionId { topic_id: topic.id, partition: requested.partition };
         self.broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)

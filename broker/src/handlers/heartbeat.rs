@@ -14,12 +14,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: HeartbeatRequest)
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_members(&cx)) {
+    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_access(&cx)) {
         return Reply::Now(response(error));
-    }
-    if broker.groups.awaits_restore() {
-        // The member gives up its assignment, and cannot join again before the restore has ended.
-        return Reply::Now(response(ErrorCode::UnknownMemberId));
     }
     let group = request.group_id.clone();
     let reply = match broker.groups.submit(&group, |ticket| GroupOperation::Heartbeat(request, ticket)) {

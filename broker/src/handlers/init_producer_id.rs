@@ -63,7 +63,7 @@ fn check(broker: &Broker, cx: &Context, request: &InitProducerIdRequest) -> Resu
         Some(_) if !(1..=timeout_ms_max).contains(&request.transaction_timeout_ms) => {
             Err(ErrorCode::InvalidTransactionTimeout)
         }
-        Some(_) => broker.check_coordinates(cx),
+        Some(_) => broker.check_access(cx),
         None => Ok(()),
     }
 }

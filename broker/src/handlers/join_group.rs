@@ -31,7 +31,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = broker.check_members(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         return Reply::Now(refused(error));
     }
     let group = request.group_id.clone();
@@ -51,7 +51,6 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
     let submit = move || {
         check_join(&join.request, broker.groups.config())?;
         protection::check_use(&broker.metadata.current(), &group).map_err(|it| it.code)?;
-        broker.groups.check_restored()?;
         broker.groups.submit(&group, |ticket| GroupOperation::Join(join, ticket))
     };
     if let Some(admission) = admission {

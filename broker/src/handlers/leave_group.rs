@@ -25,9 +25,7 @@ pub async fn handle(
         let member_id = request.member_id.clone();
         request.members = vec![MemberIdentity { member_id, ..Default::default() }];
     }
-    if let Err(error) = check_group_id(&request.group_id)
-        .and_then(|()| broker.check_not_referred(&cx, ErrorCode::NotCoordinator))
-    {
+    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_access(&cx)) {
         return Reply::Now(refused(error));
     }
     let group = request.group_id.clone();

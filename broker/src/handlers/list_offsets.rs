@@ -77,7 +77,7 @@ async fn handle_here(
         partitions.for_each(|partition| partition.error_code = ErrorCode::UnknownServerError.code());
         return Reply::Now(response);
     }
-    if let Err(error) = broker.check_reads(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         denied.extend(request.topics.iter().map(|topic| refused_topic(topic, error)));
         return Reply::Now(ListOffsetsResponse { topics: denied, ..Default::default() });
     }

@@ -1,5 +1,6 @@
 //! One file per API key; the table in `dispatch.rs` names them. The private modules contain what handlers share.
 
+pub mod access;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod api_versions;

@@ -28,7 +28,7 @@ pub async fn handle(
     if let Err(refusal) = protection::check_commit(&broker.metadata.current(), &request) {
         return Reply::Now(refused(&request, refusal.code));
     }
-    if let Err(error) = broker.check_commits(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         return Reply::Now(refused(&request, error));
     }
     let (commit, draft) = prepare(&broker, &cx, &request, cx.version >= 10);

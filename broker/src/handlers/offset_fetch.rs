@@ -16,6 +16,7 @@ use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{BoxFuture, Context, Operation, Reply, Resource};
 
+use super::access::Access;
 use crate::broker::Broker;
 use crate::coordinators::response_of;
 
@@ -81,7 +82,7 @@ fn start_group(
         security::is_from_broker(cx) && group.group_id.starts_with(&deliveries::group_of(""));
     let may_describe = |resource: Resource<'_>| is_for_retention || cx.allowed(Operation::Describe, resource);
     let access = match may_describe(Resource::group(&group.group_id)) {
-        true => broker.check_not_referred(cx, ErrorCode::NotCoordinator),
+        true => broker.check_access(cx),
         false => Err(ErrorCode::GroupAuthorizationFailed),
     };
     if let Err(error) = access {
@@ -128,7 +129,7 @@ fn start_group(
     let confirmation =
         needs_latest.then(|| broker.groups.confirmation(&group.group_id, broker.link_security.as_ref()));
     let fetch = Fetch { group: group.group_id.clone(), member, partitions, require_stable };
-    let pending = submit(broker, image, fetch, is_only_group);
+    let pending = submit(broker, cx, image, fetch, is_only_group);
     let offsets = Box::pin(async move {
         let fetched = pending.await?;
         let Some(confirmation) = confirmation else { return Ok(fetched) };
@@ -141,10 +142,16 @@ fn start_group(
 /// Submits the fetch. A consumer that uses `assign()` never joins, so it waits here for a mirror to copy its offsets.
 ///
 /// A consumer names one group and its partitions. Other requests come from tools and never wait for a source.
-fn submit(broker: &Arc<Broker>, image: &Image, fetch: Fetch, is_only_group: bool) -> PendingOffsets {
+fn submit(
+    broker: &Arc<Broker>,
+    cx: &Context,
+    image: &Image,
+    fetch: Fetch,
+    is_only_group: bool,
+) -> PendingOffsets {
     // Tools, such as the restore itself, fetch all offsets of a group.
     if fetch.partitions.as_ref().is_some_and(|named| !named.is_empty())
-        && let Err(error) = broker.groups.check_restored()
+        && let Err(error) = broker.check_access_as(cx, Access::Resume)
     {
         return Box::pin(std::future::ready(Err(error)));
     }

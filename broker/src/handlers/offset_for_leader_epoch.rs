@@ -63,7 +63,7 @@ async fn find(
     topic: &str,
     requested: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
-    broker.check_reads(cx)?;
+    broker.check_access(cx)?;
     let known = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     known.partition(requested.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let id = PartitionId { topic_id: known.id, partition: requested.partition };

@@ -19,6 +19,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Request, Str};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::access::Access;
 use crate::broker::Broker;
 use crate::clients::steering;
 use crate::replication::peers::RELAY_CLIENT_ID;
@@ -84,7 +85,7 @@ fn may_relay(broker: &Broker, cx: &Context) -> bool {
     let is_of_broker = |id: &str| id == RELAY_CLIENT_ID || id.starts_with(security::COORDINATOR_CLIENT_ID);
     !cx.client_id.as_deref().is_some_and(is_of_broker)
         && metadata::steering::is_used(&broker.metadata.current(), broker.config.via)
-        && broker.check_reads(cx).is_ok()
+        && broker.check_access_as(cx, Access::Read).is_ok()
 }
 
 async fn complete<R: Relayed>(

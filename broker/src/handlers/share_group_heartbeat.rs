@@ -9,6 +9,7 @@ use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::access::Access;
 use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted, protection};
 use crate::mirrors::OffsetKind;
@@ -46,8 +47,7 @@ fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) ->
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     protection::check_use(&broker.metadata.current(), &request.group_id)?;
-    broker.check_members(cx)?;
-    broker.groups.check_restored_for(request.member_epoch)?;
+    broker.check_access_as(cx, Access::of_member_epoch(request.member_epoch))?;
     Ok(check_share_heartbeat(request)?)
 }
 

@@ -91,7 +91,7 @@ impl ShareRequest {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         // A share fetch changes the state of its records, too.
-        self.broker.check_writes(&self.cx)?;
+        self.broker.check_access(&self.cx)?;
         topic.partition(id.partition).map(|_| ()).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 

@@ -10,6 +10,7 @@ use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResp
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::access::Access;
 use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted, protection};
 
@@ -45,8 +46,7 @@ fn check(
     let access = broker.groups.check_streams_access(cx, Operation::Read, &request.group_id);
     access.map_err(|code| broker.groups.explain_refusal(STREAMS_VERSION, code))?;
     protection::check_use(&broker.metadata.current(), &request.group_id)?;
-    broker.check_members(cx)?;
-    broker.groups.check_restored_for(request.member_epoch)?;
+    broker.check_access_as(cx, Access::of_member_epoch(request.member_epoch))?;
     if check_streams_topics(&request)?
         .iter()
         .any(|name| !cx.allowed(Operation::Describe, Resource::topic(name)))

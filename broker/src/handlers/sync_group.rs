@@ -18,7 +18,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: SyncGroupRequest)
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_members(&cx)) {
+    if let Err(error) = check_group_id(&request.group_id).and_then(|()| broker.check_access(&cx)) {
         return Reply::Now(refused(error));
     }
     let group = request.group_id.clone();

@@ -42,7 +42,7 @@ pub async fn handle(
     if !cx.allowed(Operation::Read, Resource::group(&request.group_id)) {
         return Reply::Now(response(refused(&request, ErrorCode::GroupAuthorizationFailed)));
     }
-    if let Err(error) = broker.check_coordinates(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         return Reply::Now(response(refused(&request, error)));
     }
     let (commit, mut draft) = prepare(&broker, &cx, &request, version >= TOPIC_ID_VERSION);

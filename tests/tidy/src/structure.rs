@@ -17,6 +17,7 @@ const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers", "server"
 
 /// Files in a `handlers` directory that serve no API key of their own.
 const NOT_HANDLERS: &[&str] = &[
+    "access",
     "consumer_quotas",
     "pair_steps",
     "referral",
@@ -219,6 +220,37 @@ fn each_handler_file_has_one_row_in_the_dispatch_table() {
         assert!(!modules.is_empty(), "{name} has handlers");
         for module in modules {
             assert_eq!(rows_of(&table, module), 1, "rows of {dir}{module}.rs in dispatch.rs");
+        }
+    }
+}
+
+/// The code of a handler, with its submodules and the shared code that checks access for it.
+fn code_of_handler(dir: &str, module: &str, files: &[String]) -> String {
+    let is_part =
+        |file: &&String| file.strip_prefix(dir).and_then(|it| it.split(['/', '.']).next()) == Some(module);
+    let mut code: String = files.iter().filter(is_part).map(|file| read(&root().join(file))).collect();
+    if code.contains("::share_request::") {
+        code += &read(&root().join("broker/src/handlers/share_request.rs"));
+    }
+    code
+}
+
+#[test]
+fn a_handler_checks_access_unless_its_row_is_always_served() {
+    let files = production_files();
+    for name in ["broker", "broker/operations"] {
+        let table = read(&root().join(name).join("src/dispatch.rs"));
+        let rows: Vec<_> = table.lines().filter(|line| line.contains("::handle)")).map(tokens).collect();
+        assert!(rows.len() > 20, "the rows of {name} have another form");
+        for row in rows {
+            let module = &row.windows(2).find(|two| two[1] == "handle").unwrap()[0];
+            let code = code_of_handler(&format!("{name}/src/handlers/"), module, &files);
+            assert_eq!(
+                code.contains(".check_access"),
+                row[1] != "Always",
+                "{module} has the class {}",
+                row[1]
+            );
         }
     }
 }

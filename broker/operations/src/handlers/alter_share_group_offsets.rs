@@ -38,7 +38,7 @@ async fn alter(
     let group = &request.group_id;
     broker.groups.check_share_access(cx, Operation::Read, group)?;
     check_group_id(group)?;
-    broker.check_commits(cx)?;
+    broker.check_access(cx)?;
     protection::check_use(&broker.metadata.current(), group)?;
     let (image, mut offsets) = (broker.metadata.current(), StartOffsets::new());
     let mut topics: Vec<_> =

@@ -51,7 +51,7 @@ async fn submit(
     if !cx.allowed(Operation::Delete, Resource::group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    broker.check_coordinates(cx)?;
+    broker.check_access(cx)?;
     let known = broker.metadata.current();
     if let Err(refusal) = check_deletion(&known, group) {
         let is_free =

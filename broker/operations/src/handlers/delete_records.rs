@@ -50,7 +50,7 @@ async fn handle_here(
     let mut waiting = Vec::new();
     for (at, (name, requested)) in by_partition(&request).into_iter().enumerate() {
         let checked =
-            check(&broker, &cx, &image, name, request.force).and_then(|()| broker.check_writes(&cx));
+            check(&broker, &cx, &image, name, request.force).and_then(|()| broker.check_access(&cx));
         let mut partitions = Vec::with_capacity(requested.len());
         let (broker, image) = (&broker, &image);
         let deletions = stream::iter(requested).map(|(index, offset)| async move {

@@ -30,7 +30,7 @@ async fn delete(
 ) -> Result<Vec<ResponseTopic>, GroupError> {
     let group = &request.group_id;
     broker.groups.check_share_access(cx, Operation::Delete, group)?;
-    broker.check_coordinates(cx)?;
+    broker.check_access(cx)?;
     check_group_id(group)?;
     let ids: Vec<_> = request.topics.iter().map(|topic| topic_id(broker, cx, &topic.topic_name)).collect();
     let valid = ids.iter().flatten().copied().collect();

@@ -62,7 +62,7 @@ pub(super) fn forward_checked<R: Request>(
     api: Forwarded<R>,
     take_local: fn(&Broker, &Context, &mut R) -> Option<LocalPart<R>>,
 ) -> Reply<Body> {
-    if let Err(error) = broker.check_not_referred(&cx, ErrorCode::NotController) {
+    if let Err(error) = broker.check_access(&cx) {
         return refused::<R>(&cx, body, api.refuse, error);
     }
     let mut body = body.into_rest();

@@ -21,7 +21,7 @@ pub async fn handle(
     if !cx.allowed(Operation::Delete, Resource::group(&request.group_id)) {
         return Reply::Now(failed(ErrorCode::GroupAuthorizationFailed));
     }
-    if let Err(error) = broker.check_coordinates(&cx) {
+    if let Err(error) = broker.check_access(&cx) {
         return Reply::Now(failed(error));
     }
     let image = broker.metadata.current();

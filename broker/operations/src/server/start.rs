@@ -13,6 +13,7 @@ use broker::cluster::metadata_cache::MetadataCache;
 use broker::cluster::producer_ids::ProducerIds;
 use broker::console_users::ConsoleUsers;
 use broker::disks::log_dirs::LogDirs;
+use broker::dispatch::Apis;
 use broker::group_coordinator::{GroupCoordinator, Groups};
 use broker::group_lag::GroupLag;
 use broker::metrics::telemetry::Telemetry;
@@ -112,7 +113,7 @@ impl BrokerServer {
     }
 
     /// Creates the remaining components. None of them can fail or does any work yet.
-    fn assemble(base: Base, table: Table<Broker>, security: &NodeSecurity) -> Arc<Broker> {
+    fn assemble(base: Base, apis: Apis, security: &NodeSecurity) -> Arc<Broker> {
         let Base { logs, held, link, to_brokers, metrics, telemetry, replication_quotas, client_quotas } =
             base;
         let host = &logs.host;
@@ -140,7 +141,7 @@ impl BrokerServer {
             share_partitions: Arc::clone(&shares),
             group_lag: Arc::new(GroupLag::new(logs.clone(), groups.clone(), shares, to_brokers.clone())),
             mirrors: Arc::default(),
-            table: Arc::new(table),
+            apis,
             console_users: ConsoleUsers::new(&logs, &link, security),
             local_configs: security.local_configs(),
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),

@@ -338,7 +338,7 @@ async fn serve(broker: Arc<BrokerServer>, bound: Vec<Bound>, security: SecurityR
     }
     // The config file may contain a password that a dynamic setting has replaced.
     security.refresh().await;
-    let service = Arc::clone(&broker.table).with(Arc::clone(&broker.broker));
+    let service = Arc::clone(&broker.apis.table).with(Arc::clone(&broker.broker));
     broker.lifecycle.set_servers(bound.into_iter().map(|bound| bound.serve(Arc::clone(&service))).collect());
     tracing::info!(target: LOG_TARGET, node = broker.config.node_id, listeners = ?broker.addresses, "serving");
     let _guard = ServerGuard(broker);

@@ -20,7 +20,7 @@ pub(super) fn is_stopped(broker: &Broker, cx: &Context) -> bool {
     if is_retired {
         cx.disconnect();
     }
-    is_retired || broker.check_writes(cx).is_err()
+    is_retired || broker.check_access(cx).is_err()
 }
 
 impl Produce<'_> {
