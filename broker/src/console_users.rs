@@ -14,7 +14,6 @@ use crate::cluster::controller_link::{ControllerLink, ForwardError};
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::replication::local_logs::LocalLogs;
 
-const LOG_TARGET: &str = "broker::monitoring::console_users";
 /// Long enough for the election of another controller.
 const STORE_WAIT: Duration = Duration::from_secs(8);
 const LOCAL_SESSIONS_MAX: usize = 256;
@@ -73,7 +72,7 @@ impl ConsoleUsers {
             audit_log.console_log_in(address, result);
         }
         opened.map(|(token, _)| token).map_err(|why| {
-            tracing::warn!(target: LOG_TARGET, %address, why, "failed log-in to the console");
+            logging::warn!( %address, why, "failed log-in to the console");
             LogInError::Rejected
         })
     }
@@ -85,7 +84,7 @@ impl ConsoleUsers {
         let Err(error) = self.store(token.id(), Some(session.clone())).await else {
             return Ok((token, session.user));
         };
-        tracing::warn!(target: LOG_TARGET, %error, "cannot store a console session; it is valid only on this node");
+        logging::warn!( %error, "cannot store a console session; it is valid only on this node");
         // The controller may still store the first session. With the same token, a log-out would end only one copy.
         let token = SessionToken::new(&self.host);
         let session = self.authenticator.log_in(request, &token).await.map_err(LogInError::Credentials)?;

@@ -90,7 +90,7 @@ impl Kind for Groups {
     }
 
     fn report_load(&self, partition: i32, machine: &GroupShard, _: Duration) {
-        tracing::debug!(partition, groups = machine.group_count(), "groups loaded");
+        logging::debug!(partition, groups = machine.group_count(), "groups loaded");
     }
 
     async fn act(&self, change: &ShareStateChange, _: i32) -> PartitionErrors {
@@ -154,7 +154,7 @@ impl GroupCoordinator {
         };
         let message = format!("the {protocol} group protocol is disabled: {why}");
         if self.kind().logged_as_disabled.lock().insert(feature) {
-            tracing::warn!("rejected a group member because {message}");
+            logging::warn!("rejected a group member because {message}");
         }
         GroupError { error_code: code.code(), error_message: Some(message.into()) }
     }

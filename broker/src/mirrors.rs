@@ -138,7 +138,7 @@ impl Mirrors {
                 Ok(mirror) => mirror,
                 Err(error) => {
                     // The controller validated it, so it must come from a newer release.
-                    tracing::warn!(mirror = %name, %error, "invalid mirror configuration; the mirror is not running");
+                    logging::warn!(mirror = %name, %error, "invalid mirror configuration; the mirror is not running");
                     continue;
                 }
             };

@@ -115,7 +115,7 @@ impl Validator {
     /// Most clients do not show the message of a retriable error.
     pub fn warn(&self, topic: &str, error: &ValidationError) {
         if let Some(suppressed) = self.warnings.admit() {
-            tracing::warn!(topic, suppressed, "producers must retry: {error}");
+            logging::warn!(topic, suppressed, "producers must retry: {error}");
         }
     }
 
@@ -127,7 +127,7 @@ impl Validator {
             let client_id = format!("{:.200}", cx.client_id.as_deref().unwrap_or_default());
             let user = cx.principal.to_string();
             let reason = reason.to_string();
-            tracing::warn!(topic, ?client_id, ?user, ?reason, suppressed, "validation rejected a batch");
+            logging::warn!(topic, ?client_id, ?user, ?reason, suppressed, "validation rejected a batch");
         }
     }
 

@@ -48,7 +48,6 @@ use group_offsets::Turn;
 pub(crate) use schemas_topic::enable_schemas_backup;
 use topic_dirs::TopicDirs;
 
-const LOG_TARGET: &str = "broker::backups";
 const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
 const COPY_DELAY: &str = "weir.remote.copy.max.delay.ms";
 /// The minimum pause between two rounds, so that many changes of topics share one.
@@ -301,7 +300,7 @@ impl Warning {
     fn report(&mut self, result: Result<(), RemoteError>) {
         let error = result.err();
         if let Some(error) = error.as_ref().filter(|error| self.last.as_ref() != Some(error)) {
-            tracing::warn!(target: LOG_TARGET, "{}: {error}", self.what);
+            logging::warn!("{}: {error}", self.what);
         }
         self.last = error;
     }

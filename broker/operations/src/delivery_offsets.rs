@@ -20,8 +20,6 @@ use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFe
 use protocol::{InternalTopic, Str, bounds};
 use wire::client::ClientSecurity;
 
-const LOG_TARGET: &str = "broker::delivery_offsets";
-
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 
@@ -142,7 +140,7 @@ async fn fetch_remote(peers: &Peers, coordinator: i32, queries: &[Query<'_>]) ->
     let response = match peers.call(coordinator, &request).await {
         Ok(response) => response,
         Err(error) => {
-            tracing::debug!(target: LOG_TARGET, coordinator, %error, "cannot fetch the offsets of deliveries");
+            logging::debug!( coordinator, %error, "cannot fetch the offsets of deliveries");
             return Vec::new();
         }
     };

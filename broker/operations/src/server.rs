@@ -31,8 +31,6 @@ use crate::monitoring::http::HttpPort;
 
 pub use start::check_security;
 
-const LOG_TARGET: &str = "broker::broker";
-
 /// A `Broker`, to which it dereferences, and the state of its background tasks.
 pub struct BrokerServer {
     broker: Arc<Broker>,
@@ -90,7 +88,7 @@ impl BrokerServer {
         self.parcels.drain().await;
         let is_wanted = self.config.server.bool("controlled.shutdown.enable");
         if is_wanted && !controller_link::leave(&self.link, &self.metadata, &self.log_dirs).await {
-            tracing::warn!(target: LOG_TARGET, "controlled shutdown timed out; stopping without it");
+            logging::warn!("controlled shutdown timed out; stopping without it");
         }
         for server in self.lifecycle.servers() {
             server.stop(bounds::STOP_DRAIN_WAIT_MAX).await;
@@ -108,7 +106,7 @@ impl BrokerServer {
         // Applying metadata opens and recovers the logs. Until then, the files on disk are more accurate than memory.
         let were_opened = self.metadata.applied().end_offset > 0;
         if were_opened && !self.replicas.write_checkpoints(&CheckpointKind::ALL).await {
-            tracing::warn!(target: LOG_TARGET, "cannot write the checkpoints; the next start will recover the logs");
+            logging::warn!("cannot write the checkpoints; the next start will recover the logs");
             return;
         }
         // A broker that never registered preserves the previous clean-shutdown state.
@@ -120,7 +118,7 @@ impl BrokerServer {
         self.log_dirs
             .close(CleanShutdown { broker_epoch: epoch, unconfirmed: incarnation_id }, were_opened)
             .await;
-        tracing::info!(target: LOG_TARGET, "stopped");
+        logging::info!("stopped");
     }
 }
 

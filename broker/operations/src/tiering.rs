@@ -37,7 +37,6 @@ use mark::Marking;
 pub(crate) use mark::{check_store, store_id};
 pub(crate) use other_replicas::OtherReplicas;
 
-const LOG_TARGET: &str = "broker::tiering";
 /// How often the caches are trimmed and the free space is checked, if the metadata does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Limits the searches for new tiered partitions while the metadata changes often.
@@ -132,7 +131,7 @@ fn unsigned(logs: &LocalLogs, image: &Image, name: &str) -> u64 {
 fn warn_without_store(logs: &LocalLogs) {
     if let Some(partition) = logs.replicas.all().iter().find(|partition| partition.has_remote_records()) {
         let (topic, error) = (&partition.topic, tiered::RemoteError::NoStore);
-        tracing::error!(target: LOG_TARGET, %topic, %error, "old records cannot be read");
+        logging::error!( %topic, %error, "old records cannot be read");
     }
 }
 

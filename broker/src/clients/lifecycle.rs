@@ -54,7 +54,7 @@ impl Lifecycle {
         let was_cut_off = self.is_cut_off();
         *self.cut_off_since.lock() = is_cut_off.then(|| self.link.responded_at());
         if is_cut_off && !was_cut_off {
-            tracing::warn!(
+            logging::warn!(
                 "this broker has no contact with an active controller or its followers; sending its clients to other brokers"
             );
             self.servers().iter().for_each(ServerHandle::disconnect_all);

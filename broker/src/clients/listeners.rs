@@ -65,7 +65,7 @@ pub async fn bind(
         let taken = taken?;
         if is_open(listener.protocol, taken.local_addr()) {
             let (name, address) = (&listener.name, taken.local_addr());
-            tracing::warn!(%name, %address, "listener accepts clients without authentication");
+            logging::warn!(%name, %address, "listener accepts clients without authentication");
         }
         bound.push(taken);
     }
@@ -166,7 +166,7 @@ fn overrides(text: &str) -> BTreeMap<IpAddr, usize> {
             Ok(count) if !addresses.is_empty() => {
                 overrides.extend(addresses.into_iter().map(|ip| (ip, count)))
             }
-            _ => tracing::warn!(
+            _ => logging::warn!(
                 item,
                 "ignoring an entry of max.connections.per.ip.overrides: expected ADDRESS:COUNT"
             ),

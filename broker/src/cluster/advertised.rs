@@ -26,7 +26,7 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
             match find(host, &endpoint).await {
                 Err(why) => still.push((endpoint, why)),
                 Ok(()) if attempt > ATTEMPTS_BEFORE_WARNING => {
-                    tracing::info!(listener = %endpoint.name, "advertised listener is reachable again")
+                    logging::info!(listener = %endpoint.name, "advertised listener is reachable again")
                 }
                 Ok(()) => {}
             }
@@ -37,7 +37,7 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
         if attempt == ATTEMPTS_BEFORE_WARNING {
             for (endpoint, why) in &still {
                 let Endpoint { name, host, port, .. } = endpoint;
-                tracing::warn!(
+                logging::warn!(
                     "advertised listener {name} is not reachable from this broker at {host}:{port}: \
                      {why}; check advertised.listeners"
                 );

@@ -114,7 +114,7 @@ impl AutoCreation {
                     this.note_failures(&request.topics, &refusals);
                     this.warn_of_refusals(refusals);
                 }
-                Err(error) => tracing::debug!(%error, "topics were not created automatically"),
+                Err(error) => logging::debug!(%error, "topics were not created automatically"),
             }
             this.release(&request.topics);
         });
@@ -176,7 +176,7 @@ impl AutoCreation {
             if refused.insert(name, reason.clone()).as_ref() != Some(&reason) {
                 let setting = internal.replication_factor_setting();
                 let factor = self.server.int(setting);
-                tracing::warn!(
+                logging::warn!(
                     "cannot create topic {}; its clients are waiting: {reason} ({setting}={factor})",
                     internal.name()
                 );

@@ -227,7 +227,7 @@ impl ControllerLink {
         match known.get(&id) {
             Some(known) if known.is_given || **known.target.name() == *address => {}
             _ => {
-                tracing::debug!(controller = id, address, "learned the address of a controller");
+                logging::debug!(controller = id, address, "learned the address of a controller");
                 let target = Target::address(address);
                 known.insert(id, KnownController::new(&self.host, &target, &self.options, false));
             }
@@ -406,7 +406,7 @@ impl ControllerLink {
         let limit = deadline - self.host.clock().now();
         let called = self.unless_replaced(id, session.call_within(limit, envelope)).await;
         let response = called.map_err(|error| {
-            tracing::debug!(%error, "no response to a forwarded request");
+            logging::debug!(%error, "no response to a forwarded request");
             ForwardError::TimedOut
         })?;
         match ErrorCode::from_code(response.error_code) {

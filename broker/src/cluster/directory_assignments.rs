@@ -57,14 +57,14 @@ impl DirectoryAssignments {
                 match response {
                     Ok(response) if is_final(&response) => self.settle(&sent),
                     Ok(response) => {
-                        tracing::debug!(
+                        logging::debug!(
                             error = response.error_code,
                             "the controller rejected log dir assignments"
                         );
                         host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
                     }
                     Err(error) => {
-                        tracing::debug!(%error, "no response to AssignReplicasToDirs");
+                        logging::debug!(%error, "no response to AssignReplicasToDirs");
                         host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
                     }
                 }

@@ -64,11 +64,11 @@ impl ProducerIds {
             }
             Ok(response) => {
                 let error = ErrorCode::from_code(response.error_code);
-                tracing::warn!(%error, "the controller rejected the request for producer ids");
+                logging::warn!(%error, "the controller rejected the request for producer ids");
                 return Err(NoProducerId::NotYet);
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot get producer ids from the controller");
+                logging::warn!(%error, "cannot get producer ids from the controller");
                 return Err(NoProducerId::NotYet);
             }
         };

@@ -79,7 +79,7 @@ impl<K: Kind> ShardTask<K> {
             }
             if let Err(error) = self.serve().await {
                 let partition = self.shard.partition.id.partition;
-                tracing::warn!(partition, ?error, "{} is reloading a partition after an error", K::NAME);
+                logging::warn!(partition, ?error, "{} is reloading a partition after an error", K::NAME);
                 self.shard.queue.reset(error);
                 self.wait_before_reload().await;
             }
@@ -214,14 +214,14 @@ impl<K: Kind> ShardTask<K> {
         machine.set_image(context.metadata.current());
         let buffer_bytes = context.settings.load_buffer_bytes;
         let end = replay_log(&context.host, replica, &mut machine, buffer_bytes).await.map_err(|error| {
-            tracing::error!(partition, %error, "{} failed to load a partition", K::NAME);
+            logging::error!(partition, %error, "{} failed to load a partition", K::NAME);
             if error.is_failure() {
                 replica.log_failed(&context.log_dirs, &error.to_string());
             }
             ErrorCode::NotCoordinator
         })?;
         for error in machine.take_unreadable() {
-            tracing::warn!(partition, %error, "{} skipped an unreadable record", K::NAME);
+            logging::warn!(partition, %error, "{} skipped an unreadable record", K::NAME);
         }
         context.kind.report_load(partition, &machine, context.host.clock().now() - start);
         Ok(Loaded { machine, round: Vec::new(), last_offset: end - 1, lifetime: watch::Sender::new(()) })
@@ -299,7 +299,7 @@ impl<K: Kind> ShardTask<K> {
     /// Reports a failed append. Returns the code that makes clients retry or look up the coordinator again.
     fn append_failed(&self, error: &AppendError) -> ErrorCode {
         let partition = self.shard.partition.id.partition;
-        tracing::warn!(partition, %error, "{} failed to append to a partition", K::NAME);
+        logging::warn!(partition, %error, "{} failed to append to a partition", K::NAME);
         if error.is_failure() {
             // Reloading does not help, because this log accepts no more writes. Another broker must become the leader.
             self.shard.partition.log_failed(&self.context.log_dirs, &error.to_string());

@@ -116,7 +116,7 @@ impl LogDirs {
             let (files, disk, found) = match open(host, path, &cluster_id, node_id).await {
                 Ok(opened) => opened,
                 Err(Error::Dir(error)) if error.is_of_one_dir() => {
-                    tracing::error!(%error, "cannot use log dir; its replicas are offline until the next restart");
+                    logging::error!(%error, "cannot use log dir; its replicas are offline until the next restart");
                     unusable.push(path.clone());
                     first_error.get_or_insert(error);
                     continue;
@@ -194,7 +194,7 @@ impl LogDirs {
         match dir.disk.run(move |fs| job_dir.files.mark_stray(fs, &name, partition, unique)).await {
             Ok(Ok(to)) => {
                 let to = to.display().to_string();
-                tracing::warn!(
+                logging::warn!(
                     topic,
                     partition,
                     to,
@@ -222,7 +222,7 @@ impl LogDirs {
             return None;
         }
         if wanted.is_some_and(|wanted| self.is_out_of_reach(wanted)) {
-            tracing::error!(%topic, partition = id.partition, "replica is offline until the next restart because its log dir is offline");
+            logging::error!(%topic, partition = id.partition, "replica is offline until the next restart because its log dir is offline");
             self.lost_from_sight.lock().insert(id);
             return None;
         }
@@ -304,7 +304,7 @@ impl LogDirs {
         if let Some(dir) = self.dir(path)
             && !dir.offline.swap(true, Ordering::SeqCst)
         {
-            tracing::error!(dir = %path.display(), reason, "log dir failed; taking it offline");
+            logging::error!(dir = %path.display(), reason, "log dir failed; taking it offline");
             self.changed.notify_one();
         }
     }
@@ -359,7 +359,7 @@ impl LogDirs {
             is_other |= dir.cordoned.swap(is_cordoned, Ordering::SeqCst) != is_cordoned;
         }
         if is_other {
-            tracing::info!(?entries, "cordoned log dirs changed");
+            logging::info!(?entries, "cordoned log dirs changed");
             self.changed.notify_one();
             self.cordons_changed.notify_one();
         }
@@ -395,7 +395,7 @@ impl LogDirs {
             let job_dir = Arc::clone(dir);
             let closed = dir.disk.run_slow(move |fs| job_dir.files.close(fs, shutdown));
             if let Some(Ok(Err(error))) = dir.unless_stalled(closed).await {
-                tracing::warn!(dir = %dir.files.path().display(), %error, "log dir was not closed cleanly");
+                logging::warn!(dir = %dir.files.path().display(), %error, "log dir was not closed cleanly");
             }
         }
     }

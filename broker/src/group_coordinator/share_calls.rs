@@ -45,7 +45,7 @@ impl ShareCalls {
         if let Some(error) = errors.values().find(|error| **error != ErrorCode::UnknownTopicOrPartition)
             && (change.has_caller || self.warnings.admit().is_some())
         {
-            tracing::warn!(
+            logging::warn!(
                 group = %change.group_id,
                 partitions = errors.len(),
                 %error,

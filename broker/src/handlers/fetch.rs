@@ -379,7 +379,7 @@ impl Fetch {
                     && partition.is_newly_ahead(follower, request.offset, requested.last_fetched_epoch)
                 {
                     let (topic, index) = (&partition.topic, partition.id.partition);
-                    tracing::warn!(%topic, index, follower, offset = %request.offset, "follower is ahead of the leader's log");
+                    logging::warn!(%topic, index, follower, offset = %request.offset, "follower is ahead of the leader's log");
                 }
                 Err(error.code())
             }

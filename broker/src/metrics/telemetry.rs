@@ -207,7 +207,7 @@ impl Telemetry {
     /// Rejects a malformed payload. Kafka returns the same error code for all causes.
     fn refuse(&self, id: Uuid, error: &dyn std::fmt::Display) -> ErrorCode {
         self.failed_pushes.inc();
-        tracing::debug!(client = %id, %error, "cannot decode pushed client metrics");
+        logging::debug!(client = %id, %error, "cannot decode pushed client metrics");
         ErrorCode::InvalidRecord
     }
 
@@ -278,7 +278,7 @@ impl State {
             Ok(subscription) => Some(subscription),
             // A Kafka controller may have stored a pattern that only Java can parse.
             Err(error) => {
-                tracing::warn!(subscription = %name, %error, "ignoring an invalid client metrics subscription");
+                logging::warn!(subscription = %name, %error, "ignoring an invalid client metrics subscription");
                 None
             }
         });

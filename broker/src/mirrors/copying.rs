@@ -75,7 +75,7 @@ pub(super) fn prepare(
     match Copying::new(Arc::clone(context), mirror, Arc::clone(status)) {
         Ok(copying) => Some(Arc::new(copying)),
         Err(why) => {
-            tracing::warn!(mirror = %name, why = why.to_string(), "cannot start mirror");
+            logging::warn!(mirror = %name, why = why.to_string(), "cannot start mirror");
             status.record_refresh(now, Err(why));
             None
         }
@@ -84,7 +84,7 @@ pub(super) fn prepare(
 
 /// The span of all tasks of a mirror.
 pub(super) fn span(name: &str) -> tracing::Span {
-    tracing::debug_span!(parent: None, "mirror", mirror = name)
+    logging::debug_span!(parent: None, "mirror", mirror = name)
 }
 
 /// Runs until it is aborted. Cancellation is safe: each append is one disk job.
@@ -264,13 +264,13 @@ impl Copying {
             Err(error) => Err(error.into()),
         };
         if let Err(why) = &found {
-            tracing::info!(mirror = %self.mirror.name, why = why.to_string(), "cannot query the mirror source");
+            logging::info!(mirror = %self.mirror.name, why = why.to_string(), "cannot query the mirror source");
         }
         let is_kept = is_owner && found.is_ok();
         self.status.record_refresh(self.context.host.clock().now(), found);
         if is_kept && let Some(obstacle) = Box::pin(access.keep(self, image)).await {
             if !obstacle.is_empty() {
-                tracing::info!(mirror = %self.mirror.name, obstacle, "cannot copy ACLs or quotas from the mirror source");
+                logging::info!(mirror = %self.mirror.name, obstacle, "cannot copy ACLs or quotas from the mirror source");
             }
             self.status.set_access_obstacle(obstacle);
         }

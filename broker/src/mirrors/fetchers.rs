@@ -72,7 +72,7 @@ impl Fetchers {
             let Some(leader) = wanted.get(&partition.id) else { continue };
             let (fetcher, _) = self.running.entry(*leader).or_insert_with(|| {
                 let fetcher = Arc::new(Fetcher::default());
-                let span = tracing::debug_span!("mirror_fetcher", source_leader = *leader);
+                let span = logging::debug_span!("mirror_fetcher", source_leader = *leader);
                 let run = run(Arc::clone(copying), Arc::clone(&fetcher), *leader).instrument(span);
                 (fetcher, OwnedTask(copying.context.host.spawn("mirror fetcher", run)))
             });
@@ -296,7 +296,7 @@ async fn take_over(
             let why = state.obstacle().to_owned();
             if copying.status.set(partition.id, state) {
                 let (mirror, topic, index) = (&copying.mirror.name, &partition.topic, partition.id.partition);
-                tracing::warn!(%mirror, %topic, index, why, "mirror stopped copying a partition");
+                logging::warn!(%mirror, %topic, index, why, "mirror stopped copying a partition");
             }
             fetcher.waits(followed, copying::after_divergence(now));
         }
@@ -412,7 +412,7 @@ async fn mend(
     };
     let remedy = remedy.map_err(NotCopied::Stopped)?;
     let (topic, index) = (&partition.topic, partition.id.partition);
-    tracing::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
+    logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
     match remedy {
         Remedy::ResumeAt(_) => {}
         Remedy::CutTo(end) => local_copy::cut(partition, epoch, end).await?,

@@ -111,12 +111,12 @@ pub(super) async fn run(copying: Arc<Copying>) {
     loop {
         clock.sleep(bounds::MIRROR_GROUPS_INTERVAL).await;
         let groups = groups_at_source(&copying).await;
-        tracing::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
+        logging::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
         copying.groups.0.lock().retain(|group, _| groups.contains_key(group));
         for (group, kind) in groups {
             // Boxed because the future holds a request and its response.
             if let Err(why) = Box::pin(copy_offsets(&copying, &group, kind)).await {
-                tracing::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
+                logging::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
             }
         }
     }
@@ -127,7 +127,7 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
     let mut found = BTreeMap::new();
     // A broker that leads no mirrored partition has no metadata of the source yet.
     if let Err(error) = copying.source.refresh(Some(&[])).await {
-        tracing::debug!(mirror = %copying.mirror.name, %error, "failed to list the brokers of the source");
+        logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the brokers of the source");
         return found;
     }
     for id in copying.source.view().brokers.keys() {
@@ -135,12 +135,12 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
         let response = match node.call(&ListGroupsRequest::default()).await {
             Ok(response) => response,
             Err(error) => {
-                tracing::debug!(mirror = %copying.mirror.name, %error, "failed to list the groups of the source");
+                logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the groups of the source");
                 continue;
             }
         };
         if is_denied(ErrorCode::from_code(response.error_code)) {
-            tracing::warn!(
+            logging::warn!(
                 mirror = %copying.mirror.name,
                 "the source denied listing groups; grant DESCRIBE to the mirror's user there"
             );
@@ -205,7 +205,7 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
     let mut committed = match kind.at_source(copying, group).await {
         Ok(committed) => committed,
         Err(error) if error.code().is_some_and(is_denied) => {
-            tracing::info!(
+            logging::info!(
                 mirror = %mirror.name,
                 %group,
                 why = to_message(&error),
@@ -287,7 +287,7 @@ pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> R
             Err(why) => (-1, why.to_string()),
         };
         if copying.arrivals.is_given_up(group, copied, clock.now()) {
-            tracing::warn!(
+            logging::warn!(
                 mirror = %copying.mirror.name,
                 %group,
                 why,
@@ -296,7 +296,7 @@ pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> R
             return Ok(());
         }
         if clock.now() >= deadline {
-            tracing::info!(mirror = %copying.mirror.name, %group, why, "a group waits for its offsets from the source");
+            logging::info!(mirror = %copying.mirror.name, %group, why, "a group waits for its offsets from the source");
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;

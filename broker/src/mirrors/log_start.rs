@@ -87,16 +87,16 @@ impl LogStarts {
                 Ok(false) => {
                     match local_copy::follow_log_start(partition, item.followed.leader_epoch, start).await {
                         Ok(()) => {
-                            tracing::info!(%topic, index, %start, "deleting records that were deleted at the mirror source");
+                            logging::info!(%topic, index, %start, "deleting records that were deleted at the mirror source");
                         }
                         Err(MirrorError::Stale) => {}
                         Err(error) => {
-                            tracing::warn!(%topic, index, %start, %error, "cannot delete records that were deleted at the mirror source")
+                            logging::warn!(%topic, index, %start, %error, "cannot delete records that were deleted at the mirror source")
                         }
                     }
                 }
                 Err(why) => {
-                    tracing::info!(%topic, index, %start, why = why.to_string(), "cannot determine why the source deleted records; keeping them and retrying");
+                    logging::info!(%topic, index, %start, why = why.to_string(), "cannot determine why the source deleted records; keeping them and retrying");
                     self.open.insert(id, (start, now + bounds::MIRROR_CONFIGS_INTERVAL));
                     continue;
                 }

@@ -151,7 +151,7 @@ impl Partner {
     async fn learn(&self, own: &Pair, other: Pair) {
         let Some(new) = own.after_learning(&other) else { return };
         if new.phase == Phase::Deposed {
-            tracing::warn!(
+            logging::warn!(
                 promotion = other.promotion,
                 "the partner has a newer promotion; this cluster rejects writes. Run `weir mirror rejoin`"
             );
@@ -168,7 +168,7 @@ impl Partner {
             while !self.changes_within(&own, EXCHANGE_INTERVAL).await {
                 let Some((step, warning)) = self.overdue_step(&own, clock.now() - begun) else { continue };
                 if change_pair(&self.context, &Change::of(&own, step)).await.is_ok() {
-                    tracing::warn!(mirror = own.mirror, "{warning}");
+                    logging::warn!(mirror = own.mirror, "{warning}");
                 }
             }
         }

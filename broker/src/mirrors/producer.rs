@@ -90,7 +90,7 @@ fn is_elsewhere(code: ErrorCode) -> bool {
 /// Refreshes the source's metadata, so that the next attempt finds the leader.
 async fn refresh(source: &Cluster, topic: &Str) {
     if let Err(error) = source.refresh(Some(std::slice::from_ref(topic))).await {
-        tracing::debug!(%topic, %error, "cannot find the leader at the mirror source");
+        logging::debug!(%topic, %error, "cannot find the leader at the mirror source");
     }
 }
 

@@ -233,7 +233,7 @@ impl Rejoin {
             let saved = SavedEnd { leader_epoch, from, end: Offset(tail.offsets.end), commits: Vec::new() };
             local_copy::cut_saved(partition, saved, self.context.host.clock().latest_ms()).await?;
             let (topic, index) = &tail.partition;
-            tracing::info!(%topic, index, records, %saved_in, "saved and removed the records that the primary lacks");
+            logging::info!(%topic, index, records, %saved_in, "saved and removed the records that the primary lacks");
         }
         self.finished.lock().insert(partition.id, leader_epoch);
         Ok(())

@@ -276,7 +276,7 @@ async fn delete_former(
     if topics.is_empty() {
         return Ok(());
     }
-    tracing::info!(mirror = %copying.mirror.name, topics = topics.len(), "recreating copies of topics that were recreated at the mirror source");
+    logging::info!(mirror = %copying.mirror.name, topics = topics.len(), "recreating copies of topics that were recreated at the mirror source");
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
     copying.context.link.call_once(&request).await.map(drop).map_err(SyncError::from)

@@ -26,7 +26,7 @@ impl ValidationFilter {
             };
         }
         if is_lost && self.reported.insert(topic.clone()) {
-            tracing::warn!(%topic, "not copying the settings of schema validation from the mirror source; {advice}");
+            logging::warn!(%topic, "not copying the settings of schema validation from the mirror source; {advice}");
         }
     }
 }

@@ -62,7 +62,7 @@ impl Parcels {
         if let Some(bucket) = &self.bucket
             && let Err(error) = self.delete(bucket, &keys).await
         {
-            tracing::debug!(%error, "cannot delete replicated objects from the bucket");
+            logging::debug!(%error, "cannot delete replicated objects from the bucket");
         }
     }
 

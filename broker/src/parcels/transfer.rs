@@ -73,13 +73,13 @@ impl Health {
     fn record(&mut self, operation: &'static str, error: Option<&TransferError>, now: Instant) {
         let Some(error) = error else {
             if std::mem::take(self).has_warned {
-                tracing::info!(operation, "replication uses the bucket again");
+                logging::info!(operation, "replication uses the bucket again");
             }
             return;
         };
         (self.failures, self.failed_at) = ((self.failures + 1).min(FAILURES_MAX), now);
         if self.is_bypassed() && !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(operation, %error, "replication bypasses the bucket and uses the network");
+            logging::warn!(operation, %error, "replication bypasses the bucket and uses the network");
         }
     }
 }

@@ -149,7 +149,7 @@ impl Partition {
                 .any(|old| old.offsets.start <= damage.offsets.start && damage.offsets.end <= old.offsets.end)
         };
         for damage in all.iter().filter(|damage| !is_reported(damage)) {
-            tracing::error!(
+            logging::error!(
                 topic = %self.topic,
                 partition = self.id.partition,
                 first_offset = damage.offsets.start.max(log.log_start_offset().0),
@@ -196,7 +196,7 @@ impl Partition {
     /// Reports that the directory of the log was gone at the start.
     pub fn note_lost_log(&self) {
         let (topic, partition, place) = (&self.topic, self.id.partition, self.place());
-        tracing::error!(%topic, partition, log_dir = %place.log_dir.display(), "the directory of a log with records is gone; the replica starts empty, and only another copy can restore them");
+        logging::error!(%topic, partition, log_dir = %place.log_dir.display(), "the directory of a log with records is gone; the replica starts empty, and only another copy can restore them");
         self.dir_damage().found.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.damages.yields_until = Some(state.context.clock.now() + RESTORE_WAIT);
@@ -367,7 +367,7 @@ impl Partition {
         let (step, corrected) = self.examine(finish).await?;
         if let Some(file) = corrected {
             let (topic, partition, file) = (&self.topic, self.id.partition, file.display());
-            tracing::warn!(%topic, partition, %file, "corrected a damaged transaction index");
+            logging::warn!(%topic, partition, %file, "corrected a damaged transaction index");
             for count in [&self.dir_damage().found, &self.dir_damage().repaired] {
                 count.fetch_add(1, Ordering::Relaxed);
             }

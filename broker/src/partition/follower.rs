@@ -263,7 +263,7 @@ impl Partition {
                     }
                     let (topic, index) = (&partition.topic, partition.id.partition);
                     let high_watermark = log.high_watermark();
-                    tracing::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
+                    logging::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }
                 log.truncate_to(fs, target, authority)?;
             }

@@ -107,7 +107,7 @@ impl Partition {
         let is_intact = dir.disk.read_slow(verify).await??;
         if !is_intact && let Lookup::Ready(Some(block)) = remote.block(from, local_start, &dir)? {
             let (topic, partition, log_dir) = (&self.topic, self.id.partition, dir.path.display());
-            tracing::warn!(%topic, partition, offset = from.0, %log_dir, "cached records of tiered storage are damaged; downloading them again");
+            logging::warn!(%topic, partition, offset = from.0, %log_dir, "cached records of tiered storage are damaged; downloading them again");
             remote.forget_block(&block);
         }
         Ok(is_intact)

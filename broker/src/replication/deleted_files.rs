@@ -43,7 +43,7 @@ async fn remove(
     let Some(disk) = dir.upgrade().map(|dir| dir.disk.clone()) else { return };
     // Removing large files is slow, so it must not block appends.
     if let Ok(Err(error)) = disk.run_beside(job).await {
-        tracing::warn!(%error, "cannot remove deleted log files from the disk");
+        logging::warn!(%error, "cannot remove deleted log files from the disk");
     }
 }
 

@@ -52,13 +52,13 @@ impl LocalLogs {
                 return;
             }
             if !is_logged {
-                tracing::info!(partitions = needed, "waiting for other replicas before this broker stops");
+                logging::info!(partitions = needed, "waiting for other replicas before this broker stops");
                 is_logged = true;
             }
             clock.sleep(CHECK_INTERVAL).await;
         }
         if is_logged {
-            tracing::warn!("timed out waiting for other replicas to catch up; stopping anyway");
+            logging::warn!("timed out waiting for other replicas to catch up; stopping anyway");
         }
     }
 }

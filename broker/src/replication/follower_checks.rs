@@ -44,7 +44,7 @@ pub async fn run(logs: &LocalLogs, link: &ControllerLink, changes: &IsrChanges, 
             }
         }
         if has_controller(logs, link) && !leaving.is_empty() {
-            tracing::warn!(
+            logging::warn!(
                 partitions = leaving.len(),
                 "no follower fetches from this broker; other replicas take over. Check that its listeners are reachable"
             );

@@ -42,7 +42,7 @@ impl IsrChanges {
 
     /// Queues an ISR change. A partition has at most one at a time.
     pub fn submit(&self, partition: &Arc<Partition>, change: IsrChange) {
-        tracing::debug!(topic = %partition.topic, partition = partition.id.partition, ?change, "requesting an ISR change");
+        logging::debug!(topic = %partition.topic, partition = partition.id.partition, ?change, "requesting an ISR change");
         self.queue.lock().insert(partition.id, (Arc::clone(partition), change));
         self.submitted.notify_one();
     }
@@ -59,7 +59,7 @@ impl IsrChanges {
                 }
                 let response = link.alter_partition(&request(&link, &changes)).await;
                 let response =
-                    response.inspect_err(|error| tracing::debug!(%error, "no response to AlterPartition"));
+                    response.inspect_err(|error| logging::debug!(%error, "no response to AlterPartition"));
                 if self.settle(changes, response.ok()).await {
                     host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
                 }
@@ -88,7 +88,7 @@ impl IsrChanges {
             };
             if let Err(error) = of_one {
                 self.metrics.failed_isr_updates.inc();
-                tracing::info!(topic = %partition.topic, partition = id.partition, %error, "ISR change failed");
+                logging::info!(topic = %partition.topic, partition = id.partition, %error, "ISR change failed");
             }
             if let Ok(IsrOutcome::Again) = partition.apply_isr_response(&change, of_one).await {
                 again = true;
@@ -152,7 +152,7 @@ pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec
         let request =
             AlterPartitionRequest { broker_id, broker_epoch, topics: topics.collect(), ..Default::default() };
         if let Err(error) = link.alter_partition(&request).await {
-            tracing::debug!(%error, "no response to AlterPartition");
+            logging::debug!(%error, "no response to AlterPartition");
         }
     }
 }
@@ -160,7 +160,7 @@ pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec
 /// Asks the controller for a leader epoch of at least `epoch`, because records from elsewhere have reached it.
 pub async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, epoch: i32) {
     let Some(data) = partition.leader_epoch_request(epoch) else { return };
-    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, "raising the leader epoch");
+    logging::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, "raising the leader epoch");
     request_once(link, partition, data).await;
 }
 
@@ -188,5 +188,5 @@ async fn request_once(link: &ControllerLink, partition: &Partition, data: Partit
     let request =
         AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
     let response = link.call_once(&request).await;
-    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, ?response, "response to AlterPartition");
+    logging::debug!(topic = %partition.topic, partition = partition.id.partition, ?response, "response to AlterPartition");
 }

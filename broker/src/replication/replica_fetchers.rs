@@ -165,7 +165,7 @@ impl ReplicaFetchers {
     fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {
         let (context, fetcher) = (Arc::clone(&self.context), Arc::clone(fetcher));
         let run = move || {
-            let span = tracing::debug_span!(parent: None, "replica_fetcher", leader);
+            let span = logging::debug_span!(parent: None, "replica_fetcher", leader);
             run::run(Arc::clone(&context), Arc::clone(&fetcher), leader).instrument(span)
         };
         self.context.host.spawn_restarting("replica fetcher", run)

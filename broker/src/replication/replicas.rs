@@ -326,9 +326,9 @@ impl Replicas {
             }
             let (log_dir, logs) = (dir.files.path().display().to_string(), openings.len());
             if errors[0].kind() == std::io::ErrorKind::StorageFull {
-                tracing::warn!(log_dir, logs, "cannot open logs: the disk is full; waiting for free space");
+                logging::warn!(log_dir, logs, "cannot open logs: the disk is full; waiting for free space");
             } else {
-                tracing::warn!(log_dir, logs, "cannot open logs: too many open files, or out of memory");
+                logging::warn!(log_dir, logs, "cannot open logs: too many open files, or out of memory");
             }
             self.host.clock().sleep(bounds::LOG_OPEN_RETRY_WAIT).await;
         }
@@ -522,7 +522,7 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         || dir.files.repair_topic_id(fs, topic, index, opening.assigned.id.topic_id).map_err(io);
     if files.have_lost_topic_id(fs).map_err(io)? && !repair_topic_id()? {
         let path = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
-        tracing::warn!(path = %path.display(), "renamed a log that lost its topic id before its first flush");
+        logging::warn!(path = %path.display(), "renamed a log that lost its topic id before its first flush");
     }
     if !fs.exists(&files.dir) {
         files.forget_checkpoints();
@@ -535,7 +535,7 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         Err(OpenError::OtherTopic { found, expected, .. }) => {
             // The id proves no deletion: the file may be damaged, or the metadata may have been lost.
             let to = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
-            tracing::warn!(
+            logging::warn!(
                 %topic, partition = index, %found, %expected, to = %to.display(),
                 "renamed a stray log that has another topic id; see `weir storage stray list`"
             );

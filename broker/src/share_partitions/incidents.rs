@@ -45,7 +45,7 @@ impl Incidents {
         let Some((first_offset, count)) = lost.next() else { return };
         let records = lost.fold(count, |sum, (_, count)| sum.saturating_add(count));
         let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
-        tracing::warn!(
+        logging::warn!(
             %group, %topic, partition, first_offset, records,
             "records were deleted before a share group had processed them; raise the topic's retention.ms or \
              retention.bytes, and keep weir.share.delivery.delay.ms below the retention"
@@ -81,7 +81,7 @@ impl Incidents {
         }
         logged.insert(queue.key.detached(), now);
         let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
-        tracing::warn!(
+        logging::warn!(
             %group, %topic, partition,
             "a share group fetches a partition that has no state in __share_group_state; unless the group or its \
              offsets were deleted, the state was lost: stop the members and set the start offsets with \

@@ -55,7 +55,7 @@ impl Kind for ShareStates {
 
     fn report_load(&self, partition: i32, machine: &ShareStateShard, duration: Duration) {
         self.metrics.loaded(duration);
-        tracing::debug!(
+        logging::debug!(
             partition,
             share_partitions = machine.share_partition_count(),
             ?duration,

@@ -45,7 +45,7 @@ async fn prune(coordinator: &ShareCoordinator, key: &str) -> Option<(i32, i64)> 
             replica.delete_records(needed_from).await
         };
         if let Err(error) = delete.await {
-            tracing::warn!(partition, %error, "share coordinator failed to prune a partition");
+            logging::warn!(partition, %error, "share coordinator failed to prune a partition");
         }
     }
     Some((partition, replica.offsets().log_start.0))

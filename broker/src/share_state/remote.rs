@@ -119,7 +119,7 @@ impl RemoteCalls {
         match self.peers.call(route.broker_id, &R::from_calls(&route.group_id, calls)).await {
             Ok(response) => R::results(&response),
             Err(error) => {
-                tracing::debug!(%error, "cannot reach the share coordinator");
+                logging::debug!(%error, "cannot reach the share coordinator");
                 Vec::new()
             }
         }

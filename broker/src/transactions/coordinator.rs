@@ -75,14 +75,14 @@ impl Kind for Transactions {
 
     fn report_load(&self, partition: i32, machine: &TransactionShard, duration: Duration) {
         self.metrics.loaded(duration);
-        tracing::debug!(partition, ids = machine.transaction_count(), ?duration, "transactions loaded");
+        logging::debug!(partition, ids = machine.transaction_count(), ?duration, "transactions loaded");
     }
 
     async fn act(&self, markers: &Markers, epoch: i32) -> Vec<TopicPartition> {
         self.offset_commits.forget(&markers.transactional_id);
         if markers.is_timed_out {
             let (transactional_id, producer_id) = (&*markers.transactional_id, markers.producer.id);
-            tracing::info!(
+            logging::info!(
                 transactional_id,
                 producer_id,
                 "aborting a transaction that exceeded its transaction.timeout.ms"

@@ -116,7 +116,7 @@ impl Check<'_> {
             let committed = self.writer.append(marker, &[key]).await;
             commits.push(async move {
                 (committed.await == [ErrorCode::None]).then(|| {
-                    tracing::warn!(
+                    logging::warn!(
                         producer_id = open.producer_id,
                         topic = %partition.topic,
                         partition = partition.id.partition,

@@ -110,7 +110,7 @@ impl MarkerSender {
         if let Some((topic, partition)) = markers.partitions.first()
             && self.override_warnings.admit().is_some()
         {
-            tracing::warn!(
+            logging::warn!(
                 transactional_id = &*markers.transactional_id,
                 %topic,
                 partition,
@@ -144,7 +144,7 @@ impl MarkerSender {
         }
         let response = self.peers.call(leader, &request(marker, partitions)).await;
         let response =
-            response.inspect_err(|error| tracing::debug!(%error, "cannot send transaction markers"));
+            response.inspect_err(|error| logging::debug!(%error, "cannot send transaction markers"));
         let mut errors = BTreeMap::new();
         for topic in
             response.into_iter().flat_map(|response| response.markers).flat_map(|marker| marker.topics)
@@ -176,13 +176,13 @@ impl MarkerSender {
             ErrorCode::PolicyViolation => false,
             // The partition has seen a later epoch of the producer, and epochs never fall.
             ErrorCode::InvalidProducerEpoch => {
-                tracing::warn!(transactional_id, %topic, partition, "a partition rejected a transaction marker because it knows a later producer epoch");
+                logging::warn!(transactional_id, %topic, partition, "a partition rejected a transaction marker because it knows a later producer epoch");
                 false
             }
             _ => {
                 let now = self.writer.logs.host.clock().now();
                 if now >= start + WARNING_INTERVAL && self.delay_warnings.admit().is_some() {
-                    tracing::warn!(transactional_id, %topic, partition, %error, "a transaction cannot end until this partition accepts its marker; check it with `weir topic describe`");
+                    logging::warn!(transactional_id, %topic, partition, %error, "a transaction cannot end until this partition accepts its marker; check it with `weir topic describe`");
                 }
                 true
             }

@@ -81,7 +81,7 @@ impl OffsetCommits {
     async fn disconnect_if_missing(&self, cx: &Context, id: &Str) {
         let closed = self.host.clock().timeout(ARRIVAL_TIMEOUT, cx.closed()).await;
         if closed.is_err() && self.watches.lock().get(id).is_some_and(|watch| !watch.has_arrived) {
-            tracing::info!(
+            logging::info!(
                 transactional_id = id.as_str(),
                 "closing the connection of a librdkafka producer that has not sent its offsets, so that it looks for \
                  its group coordinator again"

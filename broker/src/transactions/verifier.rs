@@ -103,7 +103,7 @@ impl Verifier {
             Ok(response) if response.error_code == ErrorCode::None.code() => response,
             Ok(response) => return vec![ErrorCode::from_code(response.error_code); partitions.len()],
             Err(error) => {
-                tracing::debug!(%error, "cannot reach the transaction coordinator");
+                logging::debug!(%error, "cannot reach the transaction coordinator");
                 return vec![ErrorCode::NetworkException; partitions.len()];
             }
         };

@@ -34,5 +34,22 @@ fn targets(dir: &str, prefix: &str) -> BTreeSet<String> {
 fn moved_log_calls_keep_their_targets() {
     let of_node = targets("node/src/", "tools::server");
     assert!(RELEASED.iter().all(|target| of_node.contains(*target)), "{of_node:?}");
-    assert!(targets("broker/operations/src/", "broker::").contains("broker::broker::tasks"));
+}
+
+#[test]
+fn the_crates_of_the_broker_log_through_the_table_of_targets() {
+    let table = read(&root().join("broker/logging/src/lib.rs"));
+    for file in production_files().iter().filter(|file| file.starts_with("broker/")) {
+        let name = file.split('/').nth(1).unwrap();
+        let text = read(&root().join(file));
+        // This crate was released with its own name.
+        let is_direct =
+            name != "coordinator" && MACROS.iter().any(|it| text.contains(&format!("tracing::{it}")));
+        assert!(!is_direct, "{file} must use the macros of `logging`");
+        let has_row = name == "src" || table.contains(&format!("(\"{name}\", \"broker"));
+        assert!(
+            has_row || !text.contains("logging::"),
+            "the crate {name} has no row in the table of `logging`"
+        );
+    }
 }

@@ -60,6 +60,10 @@ fn loggers() -> Vec<&'static str> {
         include_str!("../../../Cargo.toml").lines().take_while(|line| !line.starts_with("[patch"));
     let own = dependencies.filter_map(|line| line.split_once(" = { path = "));
     let own = own.filter(|(_, path)| !path.starts_with("\"patches/"));
+    // The other parts of the broker log under its name.
+    let own = own.filter(|(name, path)| {
+        !path.starts_with("\"broker/") || ["coordinator", "operations"].contains(name)
+    });
     let libraries = DEFAULT_FILTER.split(',').filter_map(|directive| directive.split_once('='));
     let mut names: Vec<_> = own.chain(libraries).map(|(name, _)| name).collect();
     names.sort_unstable();

@@ -23,7 +23,6 @@ use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity
 use super::BackupContext;
 use crate::tiering::{check_store, topic_entry};
 
-const LOG_TARGET: &str = "broker::backups::compacted_log";
 /// A broker that reaches the controllers confirms its metadata within this time.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
 
@@ -201,13 +200,13 @@ impl Round<'_> {
             self.context.copied.state.lock().logs.get(&self.partition.id).and_then(|(coverage, _)| *coverage);
         known.into_iter().for_each(|coverage| writer.recall(coverage));
         if !self.partition.continues(writer.last_records()).await? {
-            tracing::warn!(target: LOG_TARGET, %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
+            logging::warn!( %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
             writer.finish(true).await?;
             self.measure_set_aside().await?;
         } else if writer.is_complete().await? {
             copy.active.push(writer);
         } else {
-            tracing::warn!(target: LOG_TARGET, %topic, partition, dir = keys.dir, "objects of a backup are missing; copying the log again");
+            logging::warn!( %topic, partition, dir = keys.dir, "objects of a backup are missing; copying the log again");
             copy.replaced.push((keys, now_ms));
         }
         Ok(())

@@ -15,7 +15,6 @@ use tiered::backup::SCHEMAS_TOPIC;
 use super::compacted_log::LogCopy;
 use super::{BackupContext, MEMORY_MAX, PAUSE_MIN};
 
-const LOG_TARGET: &str = "broker::backups::compacted_logs";
 /// The wait after a failure, unless the interval is shorter.
 const RETRY_WAIT: Duration = Duration::from_secs(10);
 
@@ -94,13 +93,13 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
                 context.copied.state.lock().logs.insert(partition.id, (Some(coverage), clock.now()));
                 context.copied.has_changed.notify_one();
                 if std::mem::take(&mut is_failing) {
-                    tracing::info!(target: LOG_TARGET, %topic, partition = index, "the backup of a compacted log works again");
+                    logging::info!( %topic, partition = index, "the backup of a compacted log works again");
                 }
                 (memory, wait) = (Some((period, copy)), next.saturating_since(clock.now()));
             }
             Err(error) => {
                 if !std::mem::replace(&mut is_failing, true) {
-                    tracing::warn!(target: LOG_TARGET, %topic, partition = index, %error, "cannot back up a compacted log; retrying");
+                    logging::warn!( %topic, partition = index, %error, "cannot back up a compacted log; retrying");
                 }
                 wait = interval.min(RETRY_WAIT);
             }

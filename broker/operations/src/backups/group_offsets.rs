@@ -10,7 +10,6 @@ use tiered::backup::{GroupOffsets, SavedGroup};
 
 use super::{BackupContext, Term, Writers};
 
-const LOG_TARGET: &str = "broker::backups::group_offsets";
 /// The groups that are read at the same time. Clients use the same queue.
 const GROUPS_AT_ONCE: usize = 32;
 
@@ -72,7 +71,7 @@ pub(super) async fn save(
         }
         // The shard is loading or has moved. An incomplete state must not replace the backup.
         Err(error) => {
-            tracing::debug!(target: LOG_TARGET, partition = term.partition, %error, "offsets were not backed up");
+            logging::debug!( partition = term.partition, %error, "offsets were not backed up");
             Ok(())
         }
     }

@@ -8,7 +8,6 @@ use tiered::RemoteError;
 use super::{BackupContext, Term};
 use crate::tiering::store_id;
 
-const LOG_TARGET: &str = "broker::backups::renewal";
 /// The topics whose directories are searched for a manifest.
 const TOPICS_MAX: usize = 16;
 
@@ -48,8 +47,7 @@ pub(super) async fn restore_mark(
         if bucket.list(&dir).await?.iter().any(|object| object.key.ends_with("/manifest")) {
             let is_written = context.store.restore_mark(id).await?;
             if is_written {
-                tracing::warn!(
-                    target: LOG_TARGET,
+                logging::warn!(
                     key = layout.mark(),
                     "the mark of this cluster's store was missing or damaged, and was written again; check that no lifecycle rule expires current objects"
                 );

@@ -14,7 +14,6 @@ use tiered::backup::SCHEMAS_TOPIC;
 
 use super::{MEMORY_MAX, PAUSE_MIN};
 
-const LOG_TARGET: &str = "broker::backups::schemas_topic";
 const BACKUP: &str = "weir.remote.backup.enable";
 /// The longest wait after a failure.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -36,10 +35,10 @@ pub(crate) async fn enable_schemas_backup(logs: &LocalLogs, link: &ControllerLin
             .map(|why| why.to_string());
         match &error {
             None => {
-                tracing::info!(target: LOG_TARGET, "turned on the backup of {SCHEMAS_TOPIC}; {BACKUP}=false turns it off")
+                logging::info!("turned on the backup of {SCHEMAS_TOPIC}; {BACKUP}=false turns it off")
             }
             Some(why) if error != last_error => {
-                tracing::warn!(target: LOG_TARGET, "cannot turn on the backup of {SCHEMAS_TOPIC}; retrying: {why}");
+                logging::warn!("cannot turn on the backup of {SCHEMAS_TOPIC}; retrying: {why}");
             }
             Some(_) => {}
         }

@@ -23,7 +23,6 @@ use tokio::sync::Mutex;
 use super::{BackupContext, Term, is_in_bucket};
 use crate::tiering::topic_entry;
 
-const LOG_TARGET: &str = "broker::backups::topic_dirs";
 const TOPICS_AT_ONCE: usize = 16;
 
 /// What a leader remembers of the directories, so that it reads an entry only if it has to act.
@@ -153,8 +152,7 @@ impl Round<'_> {
                 _ if entry.deleted_ms.is_some() || self.was_purged(id).await? => {}
                 _ => {
                     let dir = self.context.layout.topic_dir(id);
-                    tracing::warn!(
-                        target: LOG_TARGET,
+                    logging::warn!(
                         topic = entry.name,
                         dir,
                         "keeping a topic in the bucket that the metadata lacks, because its deletion is not recorded; restore it with `weir topic restore`, or delete the directory"
@@ -175,11 +173,11 @@ impl Round<'_> {
             entry.write(bucket, &key, Condition::Unchanged(version)).await?;
         }
         if deleted_ms != PURGING {
-            tracing::info!(target: LOG_TARGET, topic = entry.name, %id, "deleted topic stays in the bucket for `weir topic restore`");
+            logging::info!( topic = entry.name, %id, "deleted topic stays in the bucket for `weir topic restore`");
             return Ok(Some(Known::Deleted { deleted_ms }));
         }
         self.purge(id).await?;
-        tracing::info!(target: LOG_TARGET, topic = entry.name, %id, "removed the objects of a deleted topic from the bucket");
+        logging::info!( topic = entry.name, %id, "removed the objects of a deleted topic from the bucket");
         Ok(None)
     }
 
@@ -204,8 +202,7 @@ impl Round<'_> {
 
     fn unclaimed(&self, id: Uuid) -> Known {
         let dir = self.context.layout.topic_dir(id);
-        tracing::info!(
-            target: LOG_TARGET,
+        logging::info!(
             dir,
             "keeping a directory in the bucket that no topic of this cluster is known to own"
         );

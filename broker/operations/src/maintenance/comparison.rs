@@ -26,7 +26,6 @@ use wire::client::ClientSecurity;
 
 use super::scrub;
 
-const LOG_TARGET: &str = "broker::maintenance::comparison";
 /// The bytes of a log that one digest covers at most.
 pub(crate) const DIGEST_BYTES_MAX: u64 = 16 << 20;
 /// How long one request waits for a comparison. The client continues with another.
@@ -113,16 +112,15 @@ pub(super) async fn compare(
     let (mut report, topic, index) = (comparison.report, &partition.topic, partition.id.partition);
     if let Err(error) = result {
         if !matches!(error, Stop::Cancelled) && !partition.is_retired() {
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, %error, "cannot compare the copies of a partition");
+            logging::warn!( %topic, partition = index, %error, "cannot compare the copies of a partition");
         }
         report.failure = Some(error.to_string());
     }
     for omission in &report.omissions {
-        tracing::debug!(target: LOG_TARGET, %topic, partition = index, omission, "left a replica out of a comparison");
+        logging::debug!( %topic, partition = index, omission, "left a replica out of a comparison");
     }
     for Finding { offsets, state, object, detail } in partition.remember_findings(with, &report) {
-        tracing::error!(
-            target: LOG_TARGET,
+        logging::error!(
             %topic,
             partition = index,
             first_offset = offsets.start,

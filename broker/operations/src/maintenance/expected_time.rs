@@ -10,8 +10,6 @@ use std::time::Duration;
 use broker::disks::log_dirs::LogDirs;
 use host::{Clock, Fs, Host};
 
-const LOG_TARGET: &str = "broker::maintenance::expected_time";
-
 const FILE: &str = "expected-time";
 const WRITTEN_EVERY: Duration = Duration::from_secs(60);
 const RETRY_WAIT: Duration = Duration::from_secs(1);
@@ -54,10 +52,9 @@ pub(crate) async fn run(clock: &Clock, log_dirs: &LogDirs) {
 
 fn log_difference(ahead_ms: i64) {
     if ahead_ms.abs() < LOGGED_MS_MIN {
-        tracing::info!(target: LOG_TARGET, "the wall clock shows the expected time again");
+        logging::info!("the wall clock shows the expected time again");
     } else {
-        tracing::warn!(
-            target: LOG_TARGET,
+        logging::warn!(
             ahead_seconds = ahead_ms / 1000,
             "the wall clock does not show the expected time: it jumped, or the machine was off; it is \
              not used to delete data until most brokers agree on the time or 24 hours have passed; \
@@ -77,7 +74,7 @@ async fn write(clock: &Clock, log_dirs: &LogDirs) -> bool {
             if job_dir.is_released() { Ok(()) } else { replace(fs, job_dir.files.path(), &text) }
         });
         if let Some(Ok(Err(error))) = dir.unless_stalled(written).await {
-            tracing::debug!(target: LOG_TARGET, dir = %dir.files.path().display(), %error, "cannot write the expected-time file");
+            logging::debug!( dir = %dir.files.path().display(), %error, "cannot write the expected-time file");
         }
     }
     true

@@ -29,7 +29,6 @@ use tracing::Instrument;
 
 use crate::maintenance::log_dir_moves::LogDirMoves;
 
-const LOG_TARGET: &str = "broker::maintenance::log_cleaner";
 /// After this time, a log may have fewer live records, and fit into the same space.
 const NO_SPACE_RETRY_WAIT: Duration = Duration::from_secs(300);
 
@@ -163,7 +162,8 @@ async fn clean(
     cleaner.running.lock().insert(partition.id);
     // Check for a move after registering the compaction. A move uses the opposite order.
     let is_free = settings.compacted && !moves.concerns(partition.id);
-    let span = tracing::debug_span!(target: LOG_TARGET, "compaction", topic = %partition.topic, partition = partition.id.partition);
+    let span =
+        logging::debug_span!( "compaction", topic = %partition.topic, partition = partition.id.partition);
     let is_cleaner = is_free
         && clean_log(logs, cleaner, mirrors, &partition, &settings, found, pace).instrument(span).await;
     cleaner.running.lock().remove(&partition.id);
@@ -199,10 +199,9 @@ async fn clean_log(
         Ok(Cleaned::To(to, stats)) => {
             cleaner.last.note(stats, clock.now() - began);
             let CleaningStats { read_bytes, written_bytes, unkeyed_records, .. } = stats;
-            tracing::info!(target: LOG_TARGET, %topic, partition = index, %to, read_bytes, written_bytes, "log cleaned");
+            logging::info!( %topic, partition = index, %to, read_bytes, written_bytes, "log cleaned");
             if unkeyed_records > 0 {
-                tracing::warn!(
-                    target: LOG_TARGET,
+                logging::warn!(
                     %topic,
                     partition = index,
                     unkeyed_records,
@@ -213,15 +212,15 @@ async fn clean_log(
             return to > found.first_dirty;
         }
         Ok(Cleaned::Overtaken) => {
-            tracing::debug!(target: LOG_TARGET, %topic, partition = index, "the log changed while it was cleaned")
+            logging::debug!( %topic, partition = index, "the log changed while it was cleaned")
         }
         Ok(Cleaned::NoSpace) => {
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, spare_bytes, "cannot compact the log until more disk space is available");
+            logging::warn!( %topic, partition = index, spare_bytes, "cannot compact the log until more disk space is available");
             cleaner.too_large.lock().insert(partition.id, (spare_bytes, clock.now()));
         }
         Err(error) if host::is_transient(&error) => {}
         Err(error) if partition.is_retired() => {
-            tracing::debug!(target: LOG_TARGET, %topic, partition = index, %error, "cleaning ended")
+            logging::debug!( %topic, partition = index, %error, "cleaning ended")
         }
         Err(error) if says_nothing_of_disk(&error) => give_up(cleaner, partition, settings, found, &error),
         Err(error) => partition.operation_failed(&logs.log_dirs, &error),
@@ -247,8 +246,7 @@ fn give_up(
     error: &io::Error,
 ) {
     let reason = error.to_string();
-    tracing::warn!(
-        target: LOG_TARGET,
+    logging::warn!(
         topic = %partition.topic,
         partition = partition.id.partition,
         reason,

@@ -31,7 +31,6 @@ use tracing::Instrument;
 
 use crate::maintenance::log_cleaner::LogCleaner;
 
-const LOG_TARGET: &str = "broker::maintenance::log_dir_moves";
 /// The log is locked for the final copy once at most this many bytes remain.
 const NEAR_BYTES: u64 = 1 << 20;
 /// The polling interval while waiting for another task.
@@ -159,7 +158,8 @@ async fn work(context: &MoveContext<'_>) {
         // Wake another worker for the remaining moves.
         moves.changed.notify_one();
         if let Some(partition) = context.logs.replicas.find(id) {
-            let span = tracing::debug_span!(target: LOG_TARGET, "log_dir_move", topic = %partition.topic, partition = id.partition);
+            let span =
+                logging::debug_span!( "log_dir_move", topic = %partition.topic, partition = id.partition);
             move_replica(context, &partition, &to).instrument(span).await;
         }
         moves.finish(id, &to);
@@ -174,7 +174,7 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
         return;
     };
     let (from_dir, to_dir) = (place.log_dir.display(), to.files.path().display());
-    tracing::info!(target: LOG_TARGET, %topic, partition = index, from = %from_dir, to = %to_dir, "moving replica to another log dir");
+    logging::info!( %topic, partition = index, from = %from_dir, to = %to_dir, "moving replica to another log dir");
     let mut copy_dir = None;
     let ended = copy_and_switch(context, partition, (&from, to), &mut copy_dir).await;
     partition.announce_arrival(None);
@@ -188,7 +188,7 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
     match ended {
         Ok(Outcome::Moved { former }) => {
             let seconds = (context.logs.host.clock().now() - began).as_secs();
-            tracing::info!(target: LOG_TARGET, %topic, partition = index, to = %to_dir, seconds, "moved replica to another log dir");
+            logging::info!( %topic, partition = index, to = %to_dir, seconds, "moved replica to another log dir");
             deleted_files::remove_log_later(
                 &context.logs.host,
                 &from,
@@ -199,7 +199,7 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
         }
         Ok(Outcome::NoSpace) => {
             let error = "the destination has too little space; free some, and request the move again (weir.log.dir.reserve.bytes)";
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, to = %to_dir, %error, "replica was not moved to another log dir");
+            logging::warn!( %topic, partition = index, to = %to_dir, %error, "replica was not moved to another log dir");
         }
         Ok(Outcome::Cancelled) | Err(RelocationError::Retired | RelocationError::Disk(_)) => {}
         Err(error) if error.is_of_target() => {
@@ -211,7 +211,7 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
             context.logs.log_dirs.set_offline(from.files.path(), &error.to_string());
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, to = %to_dir, %error, "replica was not moved to another log dir");
+            logging::warn!( %topic, partition = index, to = %to_dir, %error, "replica was not moved to another log dir");
         }
     }
 }

@@ -16,8 +16,6 @@ use protocol::{Uuid, bounds};
 
 use crate::maintenance::log_dir_moves::LogDirMoves;
 
-const LOG_TARGET: &str = "broker::maintenance::released_dirs";
-
 /// Runs until the broker stops.
 pub(crate) async fn run(logs: &LocalLogs, moves: &LogDirMoves, link: &ControllerLink) {
     loop {
@@ -27,7 +25,7 @@ pub(crate) async fn run(logs: &LocalLogs, moves: &LogDirMoves, link: &Controller
                 (true, false) => is_settled &= release(logs, moves, link, dir).await,
                 (false, true) => {
                     if let Err(error) = take_back(logs, dir).await {
-                        tracing::warn!(target: LOG_TARGET, %error, "cannot use the uncordoned log dir yet; retrying");
+                        logging::warn!( %error, "cannot use the uncordoned log dir yet; retrying");
                         is_settled = false;
                     }
                 }
@@ -62,7 +60,7 @@ async fn release(logs: &LocalLogs, moves: &LogDirMoves, link: &ControllerLink, d
     });
     match released.await {
         Ok(Ok(true)) => {
-            tracing::info!(target: LOG_TARGET, dir = %path.display(), "released the empty log dir; its disk can be removed")
+            logging::info!( dir = %path.display(), "released the empty log dir; its disk can be removed")
         }
         Ok(Err(error)) if !host::is_transient(&error) => logs.log_dirs.set_offline(path, &error.to_string()),
         _ => return false,
@@ -74,7 +72,7 @@ async fn release(logs: &LocalLogs, moves: &LogDirMoves, link: &ControllerLink, d
 pub(crate) async fn close(logs: &LocalLogs) {
     for dir in logs.log_dirs.all().filter(|dir| dir.is_released() && !dir.is_offline()) {
         if let Err(error) = take_back(logs, dir).await {
-            tracing::info!(target: LOG_TARGET, %error, "cannot close the released log dir cleanly");
+            logging::info!( %error, "cannot close the released log dir cleanly");
         }
     }
 }
@@ -87,10 +85,10 @@ async fn take_back(logs: &LocalLogs, dir: &Arc<Dir>) -> Result<(), log_dirs::Err
         job_dir.files.take_back(fs, (&log_dirs.cluster_id, node_id), unique)
     });
     for stray in taken.await?? {
-        tracing::warn!(target: LOG_TARGET, to = %stray.display(), "renamed a stray log found in the reopened log dir");
+        logging::warn!( to = %stray.display(), "renamed a stray log found in the reopened log dir");
     }
     dir.set_released(false);
-    tracing::info!(target: LOG_TARGET, dir = %dir.files.path().display(), "log dir is in use again");
+    logging::info!( dir = %dir.files.path().display(), "log dir is in use again");
     logs.log_dirs.changed.notify_one();
     Ok(())
 }

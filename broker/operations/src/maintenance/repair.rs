@@ -24,7 +24,6 @@ use wire::client::ClientSecurity;
 use super::log_cleaner::LogCleaner;
 use super::refetch;
 
-const LOG_TARGET: &str = "broker::maintenance::repair";
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(500);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(30);
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(60);
@@ -134,17 +133,17 @@ impl Repairer {
                 return false;
             }
             let is_requested = partition.is_repair_requested();
-            let span = tracing::debug_span!(target: LOG_TARGET, "repair", topic = %partition.topic, partition = partition.id.partition);
+            let span =
+                logging::debug_span!( "repair", topic = %partition.topic, partition = partition.id.partition);
             let result = self.repair(&partition, None).instrument(span).await;
             partition.end_repair_attempt();
             remains |= !partition.damage().is_empty();
             let (topic, index, log_dir) = (&partition.topic, partition.id.partition, log_dir.display());
             match result {
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %topic, partition = index, %log_dir, %error, "cannot repair damaged records; retrying")
+                    logging::warn!( %topic, partition = index, %log_dir, %error, "cannot repair damaged records; retrying")
                 }
-                Ok(_) if is_requested && !partition.damage().is_empty() => tracing::error!(
-                    target: LOG_TARGET,
+                Ok(_) if is_requested && !partition.damage().is_empty() => logging::error!(
                     %topic,
                     partition = index,
                     %log_dir,
@@ -254,7 +253,7 @@ impl Repairer {
         if !partition.set_log_aside(epoch).await.map_err(|error| self.log_failed(partition, error))? {
             return Err(RepairError::StillEligible);
         }
-        tracing::warn!(target: LOG_TARGET, topic = %partition.topic, partition = partition.id.partition, leader = intact,
+        logging::warn!( topic = %partition.topic, partition = partition.id.partition, leader = intact,
             "fetching a damaged log again; when it is in sync, delete the old one with `weir storage stray discard`");
         partition.dir_damage().repaired.fetch_add(1, Ordering::Relaxed);
         self.cleaner.uncleanable().remove(&partition.id);
@@ -273,12 +272,12 @@ impl Repairer {
             let (first_offset, last_offset) = (damage.offsets.start, damage.offsets.end - 1);
             let is_left = |left: &Damage| damage.offsets.contains(&left.offsets.start);
             let complete = discarded.is_empty() && !partition.damage().iter().any(is_left);
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, first_offset, last_offset, complete, %log_dir, "repaired damaged records");
+            logging::warn!( %topic, partition = index, first_offset, last_offset, complete, %log_dir, "repaired damaged records");
             partition.dir_damage().repaired.fetch_add(u64::from(complete), Ordering::Relaxed);
         }
         for offsets in discarded {
             let (first_offset, last_offset) = (offsets.start, offsets.end - 1);
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, first_offset, last_offset, %log_dir, "discarded damaged records on request");
+            logging::warn!( %topic, partition = index, first_offset, last_offset, %log_dir, "discarded damaged records on request");
         }
         self.cleaner.uncleanable().remove(&partition.id);
         partition.request_tiering();

@@ -6,8 +6,6 @@ use std::time::Duration;
 use broker::replication::deleted_files;
 use broker::replication::local_logs::LocalLogs;
 
-const LOG_TARGET: &str = "broker::maintenance::retention";
-
 /// An operator who deletes records or shortens a retention is waiting for the space.
 const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -45,7 +43,7 @@ async fn clean_up(logs: &LocalLogs) {
             Ok(segments) => {
                 let log_start = partition.offsets().log_start;
                 let (topic, index) = (&partition.topic, partition.id.partition);
-                tracing::info!(target: LOG_TARGET, %topic, partition = index, segments, %log_start, "old segments deleted");
+                logging::info!( %topic, partition = index, segments, %log_start, "old segments deleted");
             }
             Err(error) => partition.operation_failed(&logs.log_dirs, &error),
         }

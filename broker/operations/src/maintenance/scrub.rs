@@ -23,7 +23,6 @@ use wire::client::ClientSecurity;
 
 use super::comparison::{Purpose, compare};
 
-const LOG_TARGET: &str = "broker::maintenance::scrub";
 const RATE: &str = "weir.log.scrub.bytes.per.second";
 const INTERVAL: &str = "weir.log.scrub.interval.ms";
 const CHECK_INTERVAL_MS_MAX: u64 = 60_000;
@@ -187,7 +186,7 @@ async fn check(
         // No client needs these bytes now, so the error does not take the log dir offline.
         Err(error) => {
             let (topic, index, log_dir) = (&partition.topic, partition.id.partition, place.log_dir.display());
-            tracing::warn!(target: LOG_TARGET, %topic, partition = index, offset = from.offset, %log_dir, %error, "cannot check stored records");
+            logging::warn!( %topic, partition = index, offset = from.offset, %log_dir, %error, "cannot check stored records");
             None
         }
     }

@@ -9,8 +9,6 @@ use broker::replication::local_logs::LocalLogs;
 use metadata::deliveries::Delivery;
 use protocol::bounds;
 
-const LOG_TARGET: &str = "broker::maintenance::space_check";
-
 /// Checks all log dirs until shutdown. Low space triggers retention immediately.
 pub(crate) async fn run(logs: &LocalLogs) {
     loop {
@@ -21,11 +19,11 @@ pub(crate) async fn run(logs: &LocalLogs) {
             let path = dir.files.path().display();
             match (was_short, dir.room.is_short()) {
                 (false, true) => {
-                    tracing::error!(target: LOG_TARGET, dir = %path, free_bytes = dir.room.free_bytes(), free_inodes = dir.room.too_few_inodes(), "disk space is low; rejecting produce requests (weir.log.dir.reserve.bytes)");
+                    logging::error!( dir = %path, free_bytes = dir.room.free_bytes(), free_inodes = dir.room.too_few_inodes(), "disk space is low; rejecting produce requests (weir.log.dir.reserve.bytes)");
                     logs.log_dirs.became_short.notify_one();
                 }
                 (true, false) => {
-                    tracing::info!(target: LOG_TARGET, dir = %path, "disk space is available again")
+                    logging::info!( dir = %path, "disk space is available again")
                 }
                 _ => {}
             }
@@ -33,7 +31,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
                 && dir.room.is_nearly_full()
                 && Delivery::all(&logs.metadata.current()).next().is_some()
             {
-                tracing::warn!(target: LOG_TARGET, dir = %path, free_bytes = dir.room.free_bytes(), "disk is nearly full; retention no longer waits for deliveries (weir.delivery.retention.hold.ms)");
+                logging::warn!( dir = %path, free_bytes = dir.room.free_bytes(), "disk is nearly full; retention no longer waits for deliveries (weir.delivery.retention.hold.ms)");
                 logs.log_dirs.became_short.notify_one();
             }
             wait = wait.min(Duration::from_millis(margin_ms));

@@ -30,7 +30,6 @@ use protocol::config::Value;
 use crate::maintenance::space_check::room_of;
 pub(crate) use policy::{FillRate, GrowthDecision, GrowthPolicy, GrowthReason, Volume, decide};
 
-const LOG_TARGET: &str = "broker::maintenance::storage_autoscaling";
 /// The same interval as in Amazon MSK. It is short enough for a disk that fills within an hour.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after a failed resize.
@@ -184,7 +183,7 @@ async fn act(
     let at_ms = logs.host.clock().wall_ms();
     let from_bytes = room.size_bytes;
     let (log_dir, why) = (path.display(), reason.name());
-    tracing::info!(target: LOG_TARGET, %log_dir, from_bytes, to_bytes, why, "growing the volume of a log dir");
+    logging::info!( %log_dir, from_bytes, to_bytes, why, "growing the volume of a log dir");
     state.change(path, |state| {
         if state.history.len() == HISTORY_MAX {
             state.history.pop_front();
@@ -202,7 +201,7 @@ async fn act(
     };
     let now = logs.host.clock().now();
     if let Err(why) = &grown {
-        tracing::error!(target: LOG_TARGET, %log_dir, to_bytes, why, "cannot grow the volume of a log dir");
+        logging::error!( %log_dir, to_bytes, why, "cannot grow the volume of a log dir");
     }
     state.change(path, |state| {
         match &grown {

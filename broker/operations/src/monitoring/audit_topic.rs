@@ -17,8 +17,6 @@ use protocol::{ErrorCode, Records, Str, bounds};
 use security::NumberedLine;
 use wire::client::{ClientSecurity, Cluster, ClusterOptions, NodeOptions};
 
-const LOG_TARGET: &str = "broker::monitoring::audit_topic";
-
 const RETRY_WAIT: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -59,7 +57,7 @@ pub(crate) async fn run(context: &AuditContext<'_>) {
             }
             Err(why) => {
                 if warnings.admit().is_some() {
-                    tracing::warn!(target: LOG_TARGET, %topic, why = why.to_string(), "cannot write the audit log to weir.audit.topic; retrying");
+                    logging::warn!( %topic, why = why.to_string(), "cannot write the audit log to weir.audit.topic; retrying");
                 }
                 clock.sleep(RETRY_WAIT).await;
             }

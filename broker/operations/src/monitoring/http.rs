@@ -39,7 +39,6 @@ use wire::{BoxFuture, LiveSecurity};
 
 use crate::monitoring::collect::{self, QuorumSource, Sources};
 
-const LOG_TARGET: &str = "broker::monitoring::http";
 /// The listener name for settings with the prefix `listener.name.http.`.
 pub(crate) const LISTENER: &str = "HTTP";
 
@@ -97,7 +96,7 @@ pub(crate) async fn bind(
     });
     let listener = match Listener::bind(host, address, ListenerOptions { tls, has_http2: false }).await {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && !is_chosen => {
-            tracing::warn!(target: LOG_TARGET, %address, "HTTP is disabled because the default weir.http.address is in use");
+            logging::warn!( %address, "HTTP is disabled because the default weir.http.address is in use");
             return Ok(None);
         }
         listener => listener.map_err(|source| StartError::Http { address: address.clone(), source })?,
@@ -267,8 +266,8 @@ where
         let _permit = permit;
         match host.clock().timeout(bounds::METRICS_SCRAPE_TIMEOUT, written).await {
             Ok(Ok(())) => {}
-            Ok(Err(gone)) => tracing::debug!(target: LOG_TARGET, ?gone, "the client did not read the whole metrics response"),
-            Err(_) => tracing::warn!(target: LOG_TARGET, "metrics were not read within {:?}", bounds::METRICS_SCRAPE_TIMEOUT),
+            Ok(Err(gone)) => logging::debug!(?gone, "the client did not read the whole metrics response"),
+            Err(_) => logging::warn!("metrics were not read within {:?}", bounds::METRICS_SCRAPE_TIMEOUT),
         }
     });
     let pages = stream::unfold(pages, |mut pages| async move {

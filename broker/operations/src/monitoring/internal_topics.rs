@@ -10,8 +10,6 @@ use metadata::Image;
 use metadata::config_layers::TopicConfigs;
 use protocol::{CLEANUP_POLICY, InternalTopic, bounds};
 
-const LOG_TARGET: &str = "broker::monitoring::internal_topics";
-
 /// Warns once about each misconfigured internal topic that this broker leads. Runs until the broker stops.
 pub(crate) async fn watch(clock: &Clock, config: &BrokerConfig, metadata: &MetadataCache) {
     let mut logged = Vec::new();
@@ -23,8 +21,7 @@ pub(crate) async fn watch(clock: &Clock, config: &BrokerConfig, metadata: &Metad
         }
         let now = misshapen(config, &metadata.applied());
         for (topic, policy) in now.iter().filter(|one| !logged.contains(one)) {
-            tracing::warn!(
-                target: LOG_TARGET,
+            logging::warn!(
                 "topic {} has cleanup.policy={policy} but needs {}; no records are deleted because of \
                  this; run `weir topic repair` to correct it",
                 topic.name(),

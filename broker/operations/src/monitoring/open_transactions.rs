@@ -16,8 +16,6 @@ use broker::transactions::hanging::late_age;
 use protocol::ids::{Offset, PartitionId};
 use storage::OpenTransaction;
 
-const LOG_TARGET: &str = "broker::monitoring::open_transactions";
-
 /// The default `transaction.timeout.ms` of producers.
 const SERIES_FROM: Duration = Duration::from_secs(60);
 const SERIES_MAX: usize = 100;
@@ -99,8 +97,7 @@ pub(crate) fn warn(logs: &LocalLogs, reported: &mut BTreeSet<(PartitionId, Offse
     }
     for (producer_id, blocked) in &by_producer {
         let Blocker { partition, transaction, age } = &blocked[0];
-        tracing::warn!(
-            target: LOG_TARGET,
+        logging::warn!(
             producer_id,
             producer_epoch = transaction.epoch,
             topic = %partition.topic,

@@ -24,8 +24,6 @@ use metadata::deliveries::is_secret;
 use protocol::bounds;
 use protocol::config::{Configs, Definition};
 
-const LOG_TARGET: &str = "broker::monitoring::overridden_settings";
-
 const FILE: &str = "dynamic-settings";
 const ALL_BROKERS: &str = "default";
 /// The entries of these lists in the config file count for the names that the dynamic value lacks.
@@ -62,7 +60,7 @@ pub(crate) async fn run(clock: &Clock, config: &BrokerConfig, metadata: &Metadat
             sentences
                 .iter()
                 .filter(|sentence| !logged.contains(*sentence))
-                .for_each(|sentence| tracing::warn!(target: LOG_TARGET, "{sentence}"));
+                .for_each(|sentence| logging::warn!("{sentence}"));
             write(log_dirs, dynamic.iter().map(Dynamic::line).collect()).await;
             (known, logged) = (Some(dynamic), sentences);
         }

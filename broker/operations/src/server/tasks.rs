@@ -37,8 +37,6 @@ use crate::monitoring::collect::{BrokerSources, Sources};
 use crate::monitoring::{http, internal_topics, open_transactions, overridden_settings};
 use crate::tiering;
 
-const LOG_TARGET: &str = "broker::broker::tasks";
-
 type BoxedTask = BoxFuture<'static, ()>;
 
 impl BrokerServer {
@@ -309,7 +307,7 @@ impl BrokerServer {
     }
 
     fn in_background(&self, name: &'static str, task: BoxedTask) -> Background<Instrumented<BoxedTask>> {
-        self.host.background(task.instrument(tracing::debug_span!(target: LOG_TARGET, "task", task = name)))
+        self.host.background(task.instrument(logging::debug_span!("task", task = name)))
     }
 
     fn abort_at_stop(&self, task: Task<()>) {
@@ -340,7 +338,7 @@ async fn serve(broker: Arc<BrokerServer>, bound: Vec<Bound>, security: SecurityR
     security.refresh().await;
     let service = Arc::clone(&broker.apis.table).with(Arc::clone(&broker.broker));
     broker.lifecycle.set_servers(bound.into_iter().map(|bound| bound.serve(Arc::clone(&service))).collect());
-    tracing::info!(target: LOG_TARGET, node = broker.config.node_id, listeners = ?broker.addresses, "serving");
+    logging::info!( node = broker.config.node_id, listeners = ?broker.addresses, "serving");
     let _guard = ServerGuard(broker);
     std::future::pending::<()>().await;
 }

@@ -9,8 +9,6 @@ use tiered::RemoteError;
 use super::check_store;
 use super::round::{Next, Round, RoundError};
 
-const LOG_TARGET: &str = "broker::tiering::copy_back";
-
 /// Copies one segment.
 pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     let partition = round.partition;
@@ -33,7 +31,7 @@ pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     let Some(segment) = kept.find(|segment| segment.base_offset < end.0 && end.0 <= segment.end_offset)
     else {
         let from = partition.offsets().log_start;
-        tracing::warn!(target: LOG_TARGET, %topic, partition = index, %from, to = %end, "tiered storage is off, and the bucket no longer has records that this replica lacks; raising its log start");
+        logging::warn!( %topic, partition = index, %from, to = %end, "tiered storage is off, and the bucket no longer has records that this replica lacks; raising its log start");
         partition.delete_below(round.role, end).await?;
         return Ok(Next::Regular);
     };
@@ -43,6 +41,6 @@ pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     let found = (Offset(segment.base_offset), round.remote.load_index(&segment.name).await?);
     partition.copy_back(round.role, round.remote, found, round.settings.log.index_interval_bytes).await?;
     let local_start = partition.local_start();
-    tracing::info!(target: LOG_TARGET, %topic, partition = index, %local_start, "copied a segment back from tiered storage");
+    logging::info!( %topic, partition = index, %local_start, "copied a segment back from tiered storage");
     Ok(if local_start < end { Next::Now } else { Next::Soon })
 }

@@ -7,8 +7,6 @@ use tiered::RemoteError;
 
 use super::round::{Next, Round, RoundError};
 
-const LOG_TARGET: &str = "broker::tiering::follower";
-
 pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     if let Some(leader_local_start) = round.partition.redirect(round.role.1) {
         return start_from_bucket(round, leader_local_start).await;
@@ -51,7 +49,7 @@ async fn start_from_bucket(round: &Round<'_>, leader_local_start: Offset) -> Res
     let start = part.offsets.end;
     if partition.resume_as_follower(leader_epoch, part).await? {
         let (topic, partition) = (&partition.topic, partition.id.partition);
-        tracing::info!(target: LOG_TARGET, %topic, partition, %start, "replicating only the records that follow tiered storage");
+        logging::info!( %topic, partition, %start, "replicating only the records that follow tiered storage");
     }
     Ok(Next::Regular)
 }

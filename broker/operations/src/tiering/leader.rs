@@ -33,7 +33,6 @@ use tiered::{Document, LocalView, Manifest, ManifestWriter, RemoteError};
 use super::round::{Next, Round, RoundError};
 use super::{check_store, deadline, load_backup, mark, topic_entry, unsigned};
 
-const LOG_TARGET: &str = "broker::tiering::leader";
 /// One write of the manifest lists small segments up to these limits, or as many as were uploaded since the last one.
 const COMMIT_SEGMENTS_MAX: usize = 32;
 const COMMIT_BYTES: u64 = 64 << 20;
@@ -122,7 +121,7 @@ async fn resume(round: &Round<'_>, writer: &ManifestWriter) -> Result<Next, Roun
     if manifest.end() > partition.offsets().log_end.0 {
         part = Some(round.remote.part_until(manifest, manifest.segments.last()).await?);
         let (topic, partition, end) = (&partition.topic, partition.id.partition, manifest.end());
-        tracing::info!(target: LOG_TARGET, %topic, partition, end, "the local log is empty; continuing after the records in tiered storage");
+        logging::info!( %topic, partition, end, "the local log is empty; continuing after the records in tiered storage");
     }
     partition.resume_as_leader(leader_epoch, part).await?;
     Ok(Next::Now)
@@ -222,7 +221,7 @@ impl Claim {
         }
         if let Some((first, _)) = next.abandoned.get(current.abandoned.len()) {
             let (topic, partition) = (&partition.topic, partition.id.partition);
-            tracing::warn!(target: LOG_TARGET, %topic, partition, from = first.base_offset, to = current.end(), "abandoning records in tiered storage that this leader lacks");
+            logging::warn!( %topic, partition, from = first.base_offset, to = current.end(), "abandoning records in tiered storage that this leader lacks");
         }
         if let Some(retention) = round.settings.retention {
             let uncopied = partition.measure_uncopied(Offset(next.end())).await?;
@@ -325,7 +324,7 @@ impl Claim {
         let segments = self.writer.discard(round.uses_pages()).await?;
         if segments > 0 {
             let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
-            tracing::info!(target: LOG_TARGET, %topic, partition, segments, "discarded segments that were set aside");
+            logging::info!( %topic, partition, segments, "discarded segments that were set aside");
         }
         Ok(())
     }

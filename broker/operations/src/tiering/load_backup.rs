@@ -13,8 +13,6 @@ use super::check_store;
 use super::leader::raise_above;
 use super::round::{Next, Round, RoundError};
 
-const LOG_TARGET: &str = "broker::tiering::load_backup";
-
 pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     let (partition, leader_epoch) = (round.partition, round.role.1);
     let store = round.logs.replicas.remote.as_ref().ok_or(RemoteError::NoStore)?;
@@ -48,6 +46,6 @@ pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     partition.flush_to(partition.offsets().log_end, true).await?;
     partition.resume_as_leader(leader_epoch, None).await?;
     let (topic, index, end) = (&partition.topic, partition.id.partition, Offset(manifest.end()));
-    tracing::info!(target: LOG_TARGET, %topic, partition = index, %end, "loaded a restored compacted partition from the bucket");
+    logging::info!( %topic, partition = index, %end, "loaded a restored compacted partition from the bucket");
     Ok(Next::Now)
 }

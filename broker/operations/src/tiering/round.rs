@@ -24,8 +24,6 @@ use super::leader::Leadership;
 use super::mark::Marking;
 use super::{copy_back, deadline, follower, needs_rounds};
 
-const LOG_TARGET: &str = "broker::tiering::round";
-
 /// Why a step of a round failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RoundError {
@@ -113,7 +111,7 @@ pub(super) async fn repeat(
             interval,
             failure,
         };
-        let span = tracing::debug_span!(target: LOG_TARGET, "tiering_round", topic = %partition.topic, partition = partition.id.partition);
+        let span = logging::debug_span!( "tiering_round", topic = %partition.topic, partition = partition.id.partition);
         // Cancellation is safe: the claim is dropped, and the next leader sweeps the objects.
         let result = tokio::select! {
             biased;
@@ -221,10 +219,10 @@ impl Round<'_> {
         }
         match (partition.set_tiering_error(failure.as_ref().map(RoundError::to_string)), &failure) {
             (true, Some(error)) => {
-                tracing::warn!(target: LOG_TARGET, %topic, partition = index, %error, "tiered storage failed; retrying")
+                logging::warn!( %topic, partition = index, %error, "tiered storage failed; retrying")
             }
             (true, None) => {
-                tracing::info!(target: LOG_TARGET, %topic, partition = index, "tiered storage works again")
+                logging::info!( %topic, partition = index, "tiered storage works again")
             }
             (false, _) => {}
         }
@@ -247,7 +245,7 @@ impl Round<'_> {
         if let Some(end) = uploaded.wrong_aborts_end {
             let (topic, partition, from) =
                 (&self.partition.topic, self.partition.id.partition, segment.offsets.start);
-            tracing::warn!(target: LOG_TARGET, %topic, partition, %from, "a transaction index contradicts the markers of its log; tiered storage has the list of the markers");
+            logging::warn!( %topic, partition, %from, "a transaction index contradicts the markers of its log; tiered storage has the list of the markers");
             self.step(self.partition.correct_aborts(from.0..end).await.map_err(RoundError::from));
         }
         Ok(uploaded.entry)
@@ -338,7 +336,7 @@ impl Round<'_> {
         if segments > 0 {
             let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
             let local_start = self.partition.local_start();
-            tracing::info!(target: LOG_TARGET, %topic, partition, segments, %local_start, "copied segments deleted from the disk");
+            logging::info!( %topic, partition, segments, %local_start, "copied segments deleted from the disk");
         }
         Ok(())
     }

@@ -122,12 +122,12 @@ pub async fn follow<F: Future<Output = ()>>(
                     Error::Log(MetadataLogError::Call(_)) => link.is_not_active(id, None),
                     // Log once, because this is retried many times a second.
                     other if other.to_string() != last_error => {
-                        tracing::error!(error = %other, "cannot apply the metadata log");
+                        logging::error!(error = %other, "cannot apply the metadata log");
                         last_error = other.to_string();
                     }
                     _ => {}
                 }
-                tracing::debug!(%error, controller = id, "metadata fetch failed");
+                logging::debug!(%error, controller = id, "metadata fetch failed");
                 link.host.clock().sleep(link.retry_wait()).await;
             }
         }

@@ -69,7 +69,7 @@ pub async fn beat(
                 Err(_) => link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await,
             }
         }
-        tracing::warn!("the controller no longer has this broker's registration; registering again");
+        logging::warn!("the controller no longer has this broker's registration; registering again");
         link.caught_up.store(false, Ordering::SeqCst);
     }
 }
@@ -116,7 +116,7 @@ async fn register(link: &ControllerLink, timeout: Duration) {
                 ErrorCode::None => {
                     link.broker_epoch.store(response.broker_epoch, Ordering::SeqCst);
                     link.is_proven(id);
-                    tracing::info!(epoch = response.broker_epoch, "registered");
+                    logging::info!(epoch = response.broker_epoch, "registered");
                     return;
                 }
                 ErrorCode::NotController => {
@@ -128,13 +128,13 @@ async fn register(link: &ControllerLink, timeout: Duration) {
                     // Log once: the rejection may last until the previous incarnation's session expires.
                     let why = reason(link, error);
                     if why != last_reason {
-                        tracing::warn!(%why, "the controller rejected the broker registration; retrying");
+                        logging::warn!(%why, "the controller rejected the broker registration; retrying");
                         last_reason = why;
                     }
                 }
             },
             Err(error) => {
-                tracing::debug!(%error, controller = id, "not registered yet");
+                logging::debug!(%error, controller = id, "not registered yet");
                 link.is_not_active(id, None);
             }
         }
@@ -243,7 +243,7 @@ async fn send(
             }
         },
         Err(error) => {
-            tracing::debug!(%error, controller = id, "no response to a broker heartbeat");
+            logging::debug!(%error, controller = id, "no response to a broker heartbeat");
             link.is_not_active(id, None);
             Err(ErrorCode::NetworkException)
         }

@@ -47,7 +47,7 @@ impl PauseLog {
     pub(super) fn update(&mut self, clock: &Clock, image: &Image) {
         let Some(reason) = PauseReason::of(clock, image) else {
             if self.logged.take().is_some() {
-                tracing::info!("retention has resumed: the time is confirmed");
+                logging::info!("retention has resumed: the time is confirmed");
             }
             return;
         };
@@ -59,12 +59,12 @@ impl PauseLog {
         let down: Vec<i32> =
             image.cluster.brokers().filter(|broker| broker.fenced).map(|broker| broker.id).collect();
         match reason {
-            PauseReason::BrokerDown => tracing::warn!(
+            PauseReason::BrokerDown => logging::warn!(
                 ?down,
                 "retention is paused for up to 24 hours: this broker has a new disk, and its clock cannot be confirmed \
                  while brokers are down; start them, or remove them with `weir broker unregister ID`"
             ),
-            PauseReason::ClocksNotConfirmed => tracing::warn!(
+            PauseReason::ClocksNotConfirmed => logging::warn!(
                 "retention is paused for up to 24 hours: this broker has a new disk, and the brokers do not agree on \
                  the time; check the time synchronization (NTP) of their machines"
             ),

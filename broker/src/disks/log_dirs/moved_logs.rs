@@ -31,7 +31,7 @@ pub(super) async fn settle_moved(
         let path = dirs[at].files.partition_dir(&log.0, log.1);
         if has_moved.contains(&log) && is_covered(&log, (&dirs[at], &path), &dirs[found[&log][0]]).await {
             if let Err(error) = dispose(host, &dirs[at], log, path, true).await {
-                tracing::warn!(%error, "cannot remove a moved log from its previous log dir");
+                logging::warn!(%error, "cannot remove a moved log from its previous log dir");
             }
             continue;
         }
@@ -60,7 +60,7 @@ pub(super) async fn settle_unfinished(
             Ok(()) => moves.push(UnfinishedMove { topic: log.0, partition: log.1, to }),
             Err(error) => {
                 // The copy may have the name of the log, so no replica may be opened here.
-                tracing::error!(dir = %to.files.path().display(), reason = error.to_string(), "log dir failed; taking it offline");
+                logging::error!(dir = %to.files.path().display(), reason = error.to_string(), "log dir failed; taking it offline");
                 to.offline.store(true, Ordering::SeqCst);
             }
         }
@@ -95,7 +95,7 @@ async fn dispose(
             return LogDir::remove_log(fs, &gone, Authority::OtherLogDir);
         }
         let to = job_dir.files.set_aside(fs, &path, (topic, partition), unique)?;
-        tracing::warn!(
+        logging::warn!(
             topic, partition, to = %to.display(),
             "renamed the copy of an unfinished move, because no other log has all its records; see `weir storage stray list`"
         );

@@ -28,7 +28,7 @@ impl Fetch {
             // is false, and recording it would lock out the real follower.
             if partition.is_newly_unknown(id) {
                 let (topic, index) = (&partition.topic, partition.id.partition);
-                tracing::warn!(%topic, index, follower = id, broker_epoch, "follower fetched with an unknown broker epoch");
+                logging::warn!(%topic, index, follower = id, broker_epoch, "follower fetched with an unknown broker epoch");
             }
             return;
         }

@@ -49,6 +49,6 @@ pub(super) async fn end(broker: &Broker, cx: &Context, refused: &[(PartitionId, 
     let has_ended = |image: &Arc<Image>| names.values().all(|name| !is_steered(image, name, config.via));
     let _ = broker.metadata.wait_for(clock, deadline, has_ended).await;
     for topic in names.values().filter(|name| !is_steered(&broker.metadata.current(), name, config.via)) {
-        tracing::info!(%topic, "set weir.replication.steering.enable=false, because a share group reads the topic");
+        logging::info!(%topic, "set weir.replication.steering.enable=false, because a share group reads the topic");
     }
 }

@@ -83,6 +83,6 @@ async fn delete(context: &MirrorContext, topic: &Topic) {
     let response =
         context.link.call_once(&DeleteTopicsRequest { topics, timeout_ms, ..Default::default() }).await;
     if response.is_ok_and(|response| response.responses.iter().all(|it| it.error_code == 0)) {
-        tracing::info!(topic = %topic.name, "deleted the copy of a topic that was deleted at the primary");
+        logging::info!(topic = %topic.name, "deleted the copy of a topic that was deleted at the primary");
     }
 }

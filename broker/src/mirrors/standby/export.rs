@@ -151,7 +151,7 @@ async fn continue_streams(
     let changes: Vec<_> = streams.into_iter().map(change).collect();
     let refused = Importer { context, promotion: pair.promotion, origin: None }.store(&changes).await?;
     for (key, why) in refused {
-        tracing::warn!(stream = key.name, why, "cannot start new shards after the fail-over");
+        logging::warn!(stream = key.name, why, "cannot start new shards after the fail-over");
     }
     Ok(())
 }

@@ -126,7 +126,7 @@ impl Partition {
             return Ok(flaw);
         }
         let (topic, partition) = (&self.topic, self.id.partition);
-        tracing::warn!(%topic, partition, segment = segment.name, "rebuilt a damaged or missing index in tiered storage from its records");
+        logging::warn!(%topic, partition, segment = segment.name, "rebuilt a damaged or missing index in tiered storage from its records");
         remote.verify(segment, &scope, &replica).await
     }
 

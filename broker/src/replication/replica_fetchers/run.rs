@@ -61,7 +61,7 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
             Ok(true) => continue,
             Ok(false) | Err(NoResponse::SessionLost(_) | NoResponse::Overlapping) => {}
             Err(error) => {
-                tracing::debug!(%error, leader, "replica fetch failed");
+                logging::debug!(%error, leader, "replica fetch failed");
                 for item in &due.items {
                     fetcher.failed(&item.followed, clock.now(), waits(&context));
                 }
@@ -210,7 +210,7 @@ async fn apply_response(
             fetcher.gives_up(followed);
         }
         Err(error) => {
-            tracing::debug!(topic = %partition.topic, partition = partition.id.partition, %error, "cannot replicate partition");
+            logging::debug!(topic = %partition.topic, partition = partition.id.partition, %error, "cannot replicate partition");
             fetcher.failed(followed, now, waits(context));
         }
     }
@@ -233,7 +233,7 @@ async fn follow(context: &FetcherContext, item: &FetchItem, data: PartitionData)
     let partition = &followed.partition;
     let diverging = &data.diverging_epoch;
     if diverging.end_offset >= 0 {
-        tracing::info!(
+        logging::info!(
             topic = %partition.topic, partition = partition.id.partition, epoch = diverging.epoch,
             end = diverging.end_offset, here = position.offset.0, "truncating a log that diverges from the leader's"
         );
@@ -285,6 +285,6 @@ async fn out_of_range(context: &FetcherContext, node: &Node, item: &FetchItem) -
     let start = fetch::offset(context, node, followed, fetch::EARLIEST).await?;
     let end = fetch::offset(context, node, followed, fetch::LATEST).await?;
     let (topic, partition) = (&followed.partition.topic, followed.partition.id.partition);
-    tracing::info!(%topic, partition, %start, %end, here = item.position.offset.0, "fetch offset is outside the range of the leader's log");
+    logging::info!(%topic, partition, %start, %end, here = item.position.offset.0, "fetch offset is outside the range of the leader's log");
     Ok(followed.partition.truncate_out_of_range(followed.leader_epoch, (start, end)).await?)
 }

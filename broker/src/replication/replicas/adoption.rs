@@ -120,7 +120,7 @@ impl Replicas {
         renamed.map_err(AdoptionError::Rename)?;
         self.adoptions.0.lock().unopened.insert(id, offsets.clone());
         self.log_dirs.add_found(&topic, id.partition, dir);
-        tracing::warn!(%topic, partition = id.partition, from = %stray.display(), ?offsets, "adopted a stray log");
+        logging::warn!(%topic, partition = id.partition, from = %stray.display(), ?offsets, "adopted a stray log");
         Ok(())
     }
 }

@@ -114,7 +114,7 @@ impl Replicas {
     }
 
     async fn delete_unopened(&self, image: &Image, dir: &Arc<Dir>, (topic, partition): (String, i32)) {
-        tracing::info!(
+        logging::info!(
             topic,
             partition,
             "deleting the log of a replica that was removed while this broker was down"
@@ -192,9 +192,9 @@ async fn remove_log(
             }
             Ok(Ok(Renamed::SetAside(to))) => {
                 let to = to.display().to_string();
-                tracing::warn!(%topic, partition = index, to, "renamed a stray log that no replica of this broker uses");
+                logging::warn!(%topic, partition = index, to, "renamed a stray log that no replica of this broker uses");
             }
-            Ok(Err(error)) => tracing::warn!(%topic, partition = index, %error, "cannot delete log"),
+            Ok(Err(error)) => logging::warn!(%topic, partition = index, %error, "cannot delete log"),
             Err(_) => {}
         }
         return;

@@ -103,7 +103,7 @@ pub(super) async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir
         }
         if warnings.admit().is_some() {
             let (dir, free_bytes) = (dir.files.path().display(), room.free_bytes());
-            tracing::warn!(%dir, free_bytes, "replicas pause and leave their ISRs until disk space is available (weir.log.dir.reserve.bytes)");
+            logging::warn!(%dir, free_bytes, "replicas pause and leave their ISRs until disk space is available (weir.log.dir.reserve.bytes)");
         }
         let must_leave = |partition: &Arc<Partition>| match partition.role() {
             Role::Leader => is_exhausted && writer_of(&partition.topic) == Writer::InternalTopic,

@@ -145,10 +145,10 @@ impl Format {
         if letter.headers.len() > own_headers.len()
             && let Some(batch) = encode(&Letter { headers: own_headers.to_vec(), ..letter.clone() })
         {
-            tracing::warn!(%group, %topic, partition, offset, "dead letter exceeds max.message.bytes; omitting the headers of the record");
+            logging::warn!(%group, %topic, partition, offset, "dead letter exceeds max.message.bytes; omitting the headers of the record");
             return batch;
         }
-        tracing::warn!(%group, %topic, partition, offset, "dead letter exceeds max.message.bytes; writing only its headers");
+        logging::warn!(%group, %topic, partition, offset, "dead letter exceeds max.message.bytes; writing only its headers");
         encode(&Letter { key: None, value: None, ..letter })
             .unwrap_or_else(|| self.encode(&[Letter::new(None, own_headers)], PLAIN))
     }

@@ -60,7 +60,7 @@ impl QueueTask {
         let end = self.valid_end(&stored, before.as_ref())?;
         let Some(truncated) = stored.truncated(end) else { return Ok(stored) };
         let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
-        tracing::warn!(
+        logging::warn!(
             %group, %topic, partition, start_offset = stored.start_offset, offset = end,
             "a share group was ahead of its partition, which may have lost records; the records from this offset on \
              are delivered as new ones"

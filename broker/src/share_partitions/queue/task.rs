@@ -200,7 +200,7 @@ impl QueueTask {
             warnings.reset();
         }
         if warnings.admit().is_some() {
-            tracing::warn!(
+            logging::warn!(
                 group = %queue.key.group_id,
                 topic = %queue.partition.topic,
                 partition = queue.key.partition,

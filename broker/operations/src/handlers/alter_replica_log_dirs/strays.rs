@@ -18,7 +18,6 @@ use tokio::sync::oneshot;
 
 use crate::server::BrokerServer;
 
-const LOG_TARGET: &str = "broker::handlers::alter_replica_log_dirs::strays";
 /// Values of `StrayAction`.
 const DISCARD: i8 = 1;
 const ADOPT: i8 = 2;
@@ -73,7 +72,7 @@ async fn discard(broker: &BrokerServer, dir: &Arc<Dir>, stray: PathBuf) -> Resul
     let mark =
         move |fs: &Fs| job_dir.files.mark_deleted(fs, &from, ("stray", 0), unique, Authority::Operator);
     let gone = dir.disk.run_beside(mark).await.map_err(disk_error)?.map_err(disk_error)?;
-    tracing::warn!(target: LOG_TARGET, path = %stray.display(), "discarded a stray log");
+    logging::warn!( path = %stray.display(), "discarded a stray log");
     deleted_files::remove_log_later(&broker.host, dir, gone, Duration::ZERO, Authority::Operator);
     Ok(())
 }

@@ -12,8 +12,6 @@ use wire::{Context, Operation, Resource};
 
 use crate::server::BrokerServer;
 
-const LOG_TARGET: &str = "broker::handlers::describe_cluster::pair";
-
 pub(super) async fn handle(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Bytes {
     if let Some(call) = ObjectCall::decode(call) {
         return Box::pin(broker.mirrors.serve_objects(&broker.mirror_context(), cx, call)).await;
@@ -44,7 +42,7 @@ async fn reply(broker: &BrokerServer, cx: &Context, call: &[u8]) -> Reply {
 
 fn log_change(broker: &BrokerServer, cx: &Context, report: &Report) {
     let state = report.pair.as_ref().map_or("unpaired", |pair| pair.phase.name());
-    tracing::info!(target: LOG_TARGET, principal = %cx.principal, state, "changed the state of the pair");
+    logging::info!( principal = %cx.principal, state, "changed the state of the pair");
     if let Some(log) = &broker.config.audit_log {
         let details = [("state", state)].into_iter().collect();
         log.service_change(

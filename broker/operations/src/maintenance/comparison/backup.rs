@@ -10,8 +10,6 @@ use tiered::{Flaw, FlawKind, PartitionKeys, RemoteLog, RemoteStore, Scope};
 use super::bucket::{REPLACE_BYTES_PER_MS, REPLACE_WAIT, finding};
 use super::{Comparison, Stop};
 
-const LOG_TARGET: &str = "broker::maintenance::comparison::backup";
-
 impl Comparison<'_> {
     pub(super) async fn check_backup(&mut self) -> Result<(), Stop> {
         let (logs, partition) = (self.logs, self.partition);
@@ -27,7 +25,7 @@ impl Comparison<'_> {
         all.retain(|one| !one.is_set_aside());
         let Some(newest) = all.into_iter().max_by_key(Generation::begun_ms) else { return Ok(()) };
         let Some(flaw) = self.first_flaw(store, &newest).await? else { return Ok(()) };
-        tracing::warn!(target: LOG_TARGET, topic = %partition.topic, partition = partition.id.partition, object = flaw.key, "an object of a backup is damaged; copying the log again");
+        logging::warn!( topic = %partition.topic, partition = partition.id.partition, object = flaw.key, "an object of a backup is damaged; copying the log again");
         let damage = partition.backup_damage();
         damage.send_replace(true);
         let limit =

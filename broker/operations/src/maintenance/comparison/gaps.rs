@@ -10,7 +10,6 @@ use storage::{CheckPoint, Depth};
 
 use super::{Comparison, Stop};
 
-const LOG_TARGET: &str = "broker::maintenance::comparison::gaps";
 const REPAIR_WAIT: Duration = Duration::from_secs(120);
 
 pub(super) fn finding(offsets: Range<i64>, state: &'static str, detail: String) -> Finding {
@@ -39,7 +38,7 @@ impl Comparison<'_> {
                     Ok(false) => break,
                     Err(PatchError::Rewrite(error)) => {
                         let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
-                        tracing::warn!(target: LOG_TARGET, %topic, partition, offset, %error, "cannot insert missing records");
+                        logging::warn!( %topic, partition, offset, %error, "cannot insert missing records");
                         break;
                     }
                     Err(PatchError::Log(error)) => {

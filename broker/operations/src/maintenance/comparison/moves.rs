@@ -9,7 +9,7 @@ use protocol::CollectMap;
 use protocol::stored_batches::REPAIRED;
 
 use super::gaps::finding;
-use super::{Comparison, LOG_TARGET, Stop};
+use super::{Comparison, Stop};
 
 /// The own offset of each such record, by its offset in the other replica.
 pub(super) type Moves = BTreeMap<i64, i64>;
@@ -48,7 +48,7 @@ impl Comparison<'_> {
         let is_moved = self.partition.move_batch(wrong_offset, offset).await?;
         if is_moved {
             let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
-            tracing::error!(target: LOG_TARGET, %topic, partition, offset, wrong_offset, "corrected the offset of a batch; check the disk of this log dir");
+            logging::error!( %topic, partition, offset, wrong_offset, "corrected the offset of a batch; check the disk of this log dir");
             let detail = format!("the record had the offset {wrong_offset}");
             self.report.findings.push(finding(offset..offset + 1, REPAIRED, detail));
         }

@@ -21,8 +21,6 @@ use super::{Claim, describe_topic, mark_store, raise_above};
 use crate::tiering::round::{Next, Round, RoundError};
 use crate::tiering::{deadline, lineage};
 
-const LOG_TARGET: &str = "broker::tiering::leader::bundles";
-
 /// What a claim knows of the bundles.
 #[derive(Default)]
 pub(super) struct Bundled {
@@ -126,7 +124,7 @@ impl Claim {
         let from = from.max(manifest.end());
         if self.bundled.queued_end.take_if(|end| *end > from).is_some() {
             let (topic, partition) = (&partition.topic, partition.id.partition);
-            tracing::warn!(target: LOG_TARGET, %topic, partition, from, "records are missing in the bundles of tiered storage; copying them again");
+            logging::warn!( %topic, partition, from, "records are missing in the bundles of tiered storage; copying them again");
             // They may have been deleted for a manifest that a former leader has written.
             if !self.writer.is_current().await? {
                 return Ok(Next::Soon);

@@ -13,7 +13,6 @@ use super::{COMMIT_BYTES, COMMIT_SEGMENTS_MAX, Claim};
 use crate::tiering::round::{Next, Round, RoundError};
 use crate::tiering::{OtherReplicas, check_store};
 
-const LOG_TARGET: &str = "broker::tiering::leader::repair";
 /// A former leader's upload may arrive after the sweep of the new one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// An operator, or the replication of the bucket, may bring the objects of a gap back.
@@ -21,7 +20,7 @@ const GAP_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) fn warn_of_set_aside(round: &Round<'_>) {
     let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
-    tracing::warn!(target: LOG_TARGET, %topic, partition, "records in tiered storage were set aside, because the log lacks them: `weir topic set-aside` lists them, and `weir topic restore --set-aside` restores them");
+    logging::warn!( %topic, partition, "records in tiered storage were set aside, because the log lacks them: `weir topic set-aside` lists them, and `weir topic restore --set-aside` restores them");
 }
 
 impl Claim {
@@ -60,7 +59,7 @@ impl Claim {
                 (&partition.topic, partition.id.partition, next.segments.len());
             let cause = damage.map_or("it was missing or out of date".to_owned(), |error| error.to_string());
             self.commit(round, next).await?;
-            tracing::warn!(target: LOG_TARGET, %topic, partition, segments, cause, "rebuilt the manifest in tiered storage from the indexes of its segments");
+            logging::warn!( %topic, partition, segments, cause, "rebuilt the manifest in tiered storage from the indexes of its segments");
         }
         Ok(())
     }
@@ -137,7 +136,7 @@ impl Claim {
         }
         self.commit(round, next).await?;
         let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
-        tracing::warn!(target: LOG_TARGET, %topic, partition, segments, "objects were missing in tiered storage; copied their segments again");
+        logging::warn!( %topic, partition, segments, "objects were missing in tiered storage; copied their segments again");
         Ok(Next::Now)
     }
 
@@ -184,7 +183,7 @@ impl Claim {
             self.commit(round, next).await?;
             for lost in &new.lost {
                 let (topic, first_offset, last_offset) = (&partition.topic, lost.start, lost.end - 1);
-                tracing::warn!(target: LOG_TARGET, %topic, partition = partition.id.partition, first_offset, last_offset, object = flaw.key, "discarded records of a lost object in tiered storage on request");
+                logging::warn!( %topic, partition = partition.id.partition, first_offset, last_offset, object = flaw.key, "discarded records of a lost object in tiered storage on request");
             }
             all_lost.extend(new.lost);
         }
