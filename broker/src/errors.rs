@@ -1,8 +1,7 @@
-//! Maps the errors of lower layers to Kafka's error codes. This is the only such map.
+//! Maps the errors of replicas and logs to Kafka's error codes.
 //!
 //! **Invariant:** the matches are exhaustive, so a new error does not compile until it has a code here.
 
-use coordinator::share_partition::AcknowledgeError;
 use protocol::ErrorCode;
 use protocol::batch::BatchError;
 use storage::ProducerError;
@@ -113,15 +112,6 @@ impl Coded for DeleteRecordsError {
             DeleteRecordsError::OutOfRange => ErrorCode::OffsetOutOfRange,
             DeleteRecordsError::Io(_) => ErrorCode::KafkaStorageError,
             DeleteRecordsError::Disk(error) => error.code(),
-        }
-    }
-}
-
-impl Coded for AcknowledgeError {
-    fn code(&self) -> ErrorCode {
-        match self {
-            AcknowledgeError::NotHeld(_) | AcknowledgeError::RenewDisabled => ErrorCode::InvalidRecordState,
-            AcknowledgeError::NotDelivered(_) => ErrorCode::InvalidRequest,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Mirrors copy topics from another cluster. The leader of each local partition copies it batch by batch.
 //!
 //! ```text
-//!   mirror resource ──► copying.rs, one task per mirror and broker
+//!   mirror resource ──► task.rs, one task per mirror and broker
 //!       ├─► topics.rs     on one broker, the owner: creates the source's topics
 //!       ├─► access.rs     on the owner: copies ACLs and quotas
 //!       ├─► fetchers.rs   fetches from the source's leaders and appends batches unchanged
@@ -22,6 +22,7 @@ mod divergence;
 mod error;
 mod fetch;
 mod fetchers;
+mod group_progress;
 mod groups;
 pub mod local_copy;
 mod log_start;
@@ -29,8 +30,10 @@ mod pair_ends;
 mod partner;
 mod producer;
 mod rejoin;
+mod source;
 mod standby;
 mod status;
+mod task;
 mod tombstones;
 mod topics;
 mod validation;
@@ -147,11 +150,11 @@ impl Mirrors {
             let rejoin = of_pair.map(|(it, pair)| RunningRejoin::start(context, &mirror, &it.partner, pair));
             let producer = mirror.forwards_produce.then(|| SourceProducer::new(context, &mirror)).transpose();
             let producer = producer.unwrap_or_default().map(Arc::new);
-            let copying = copying::prepare(context, mirror, &status);
+            let copying = task::prepare(context, mirror, &status);
             let weak = copying.as_ref().map(Arc::downgrade).unwrap_or_default();
             let run = async move {
                 if let Some(copying) = copying {
-                    copying::run(copying).await;
+                    task::run(copying).await;
                 }
             };
             let task = OwnedTask(context.host.spawn("mirror", run.instrument(copying::span(&name))));
@@ -168,7 +171,7 @@ impl Mirrors {
             disk.until_stalled(true).await;
             for (name, mirror) in self.0.lock().iter_mut() {
                 if let Some(copying) = mirror.copying.upgrade() {
-                    let run = copying::run(copying).instrument(copying::span(name));
+                    let run = task::run(copying).instrument(copying::span(name));
                     mirror.task = OwnedTask(host.spawn("mirror", run));
                 }
             }

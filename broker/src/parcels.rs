@@ -35,10 +35,10 @@ use wire::Context;
 use wire::client::ClientSecurity;
 
 pub use self::calls::Appender;
-pub(crate) use self::calls::Transaction;
 pub use self::holding::Holding;
 use self::holding::{BATCH_OVERHEAD_BYTES, Budget, Reservation};
 use self::policy::{Policy, RateMeter};
+pub(crate) use self::queues::Transaction;
 use self::queues::{ConnectionKey, QueueKey, Queued, Queues, connection_key};
 pub(crate) use self::queues::{after_failure, fails_later_batches, failure};
 pub(crate) use self::routing::Transport;

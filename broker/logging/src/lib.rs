@@ -7,6 +7,7 @@ pub use tracing;
 /// Modules, and the names that they and their submodules have in the log. The first match applies.
 const RELEASED: &[(&str, &str)] = &[
     ("broker::console_users", "broker::monitoring::console_users"),
+    ("broker::mirrors::task", "broker::mirrors::copying"),
     ("operations::maintenance::comparison::moves", "broker::maintenance::comparison"),
     ("operations::server", "broker::broker"),
     ("operations", "broker"),

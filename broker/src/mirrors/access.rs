@@ -20,7 +20,8 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{CallError, ClusterError};
 
-use super::copying::{Copying, is_denied};
+use super::copying::Copying;
+use super::source::is_denied;
 use crate::mirrors::error::SyncError;
 
 /// The controller rejects very large requests.

@@ -1,38 +1,26 @@
-//! The task of one mirror on one broker: refreshes the source's metadata and drives the other mirror components.
+//! The state that the tasks of one mirror share on one broker.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Host, Instant};
-use metadata::{Image, Mirror};
-use protocol::{ErrorCode, Str, bounds};
+use host::Instant;
+use host::Mutex;
+use metadata::Mirror;
+use metadata::pair::objects::calls::Content;
+use protocol::{Str, bounds};
 use tokio::sync::Notify;
-use tracing::Instrument;
-use wire::client::{
-    CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, NodeOptions,
-    SecurityError,
-};
+use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
-use super::access::AccessSync;
-use super::fetchers::Fetchers;
-use super::groups::{Arrivals, GroupOffsets};
-use super::standby::{self, Standby};
-use super::status::{CopyState, MirrorStatus};
-use super::topics::TopicSync;
-use super::{OwnedTask, groups};
+use super::group_progress::{Arrivals, GroupOffsets};
+use super::source::{cluster, node_options};
+use super::status::MirrorStatus;
 use crate::mirrors::error::SyncError;
-use crate::mirrors::local_copy;
 use crate::partition::Partition;
 use crate::replication::replication_quotas::Throttle;
-use crate::settings::write_policy::CopyEnd;
 
 /// The number of seconds over which the rate is averaged.
 const RATE_WINDOWS: usize = 5;
-/// Kept short: the next refresh retries anyway, and other work waits meanwhile.
-const REFRESH_RETRY_MAX: Duration = Duration::from_secs(3);
-
-const STALLED: &str = "its log dir is stalled: the disk does not respond";
 
 /// A copy that this broker leads, and the leader epoch.
 pub(super) type LedCopy = (Arc<Partition>, i32);
@@ -53,84 +41,13 @@ pub(super) struct Copying {
     pub(super) is_stale: Notify,
 }
 
-/// The state for `run`; None for a paused ordinary mirror, the mirror of a primary, or an unusable configuration.
-pub(super) fn prepare(
-    context: &Arc<MirrorContext>,
-    mirror: Mirror,
-    status: &Arc<MirrorStatus>,
-) -> Option<Arc<Copying>> {
-    let (name, now) = (mirror.name.clone(), context.host.clock().now());
-    let is_idle = context
-        .metadata
-        .applied()
-        .configs
-        .pair_of(&name)
-        .map_or(mirror.is_paused, |pair| !pair.phase.copies());
-    if mirror.is_paused || is_idle {
-        status.record_refresh(now, Ok(None));
-    }
-    if is_idle {
-        return None;
-    }
-    match Copying::new(Arc::clone(context), mirror, Arc::clone(status)) {
-        Ok(copying) => Some(Arc::new(copying)),
-        Err(why) => {
-            logging::warn!(mirror = %name, why = why.to_string(), "cannot start mirror");
-            status.record_refresh(now, Err(why));
-            None
-        }
-    }
-}
-
 /// The span of all tasks of a mirror.
 pub(super) fn span(name: &str) -> tracing::Span {
     logging::debug_span!(parent: None, "mirror", mirror = name)
 }
 
-/// Runs until it is aborted. Cancellation is safe: each append is one disk job.
-pub(super) async fn run(copying: Arc<Copying>) {
-    let host = &copying.context.host;
-    let now = host.clock().now();
-    let _others = OwnedTask(match copying.standby {
-        Some(_) => host.spawn("standby", standby::run(Arc::clone(&copying)).in_current_span()),
-        None => host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()),
-    });
-    if copying.mirror.is_paused {
-        // Only the other task works in a paused standby.
-        return std::future::pending().await;
-    }
-    let (mut fetchers, mut syncs) = (Fetchers::default(), (TopicSync::default(), AccessSync::default()));
-    let (clock, mut refresh_at) = (host.clock(), now);
-    loop {
-        let image = copying.context.metadata.applied();
-        let led = copying.led();
-        if clock.now() >= refresh_at || copying.lacks_any(&led) {
-            copying.refresh(&image, &led, &mut syncs).await;
-            refresh_at = clock.now() + bounds::MIRROR_REFRESH_INTERVAL;
-        }
-        // Do this before fetching: a finalized copy is ahead of its source.
-        let is_ending = copying.end_copies(&led).await;
-        fetchers.follow(&copying, &image, &led);
-        if is_ending {
-            // Check again soon, because producers are waiting for the cut-over.
-            clock.sleep(bounds::MIRROR_END_WAIT).await;
-            continue;
-        }
-        let is_new = |other: &Arc<Image>| !Arc::ptr_eq(other, &image);
-        // Cancellation is safe: waiting consumes nothing, and a due refresh stays due.
-        tokio::select! {
-            biased;
-            () = copying.is_stale.notified() => {
-                clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
-                refresh_at = clock.now();
-            }
-            _ = copying.context.metadata.wait_for(clock, refresh_at, is_new) => {}
-        }
-    }
-}
-
 impl Copying {
-    fn new(
+    pub(super) fn new(
         context: Arc<MirrorContext>,
         mirror: Mirror,
         status: Arc<MirrorStatus>,
@@ -178,169 +95,6 @@ impl Copying {
     fn account(&self) -> Str {
         Str::from(format!("mirror {}", self.mirror.name))
     }
-
-    /// The copies of this mirror that this broker leads.
-    fn led(&self) -> Vec<LedCopy> {
-        let all = self.context.replicas.all().into_iter();
-        let led = all.filter_map(|partition| {
-            let (mirror, epoch) = local_copy::mirror_of(&partition)?;
-            (mirror == self.mirror.name).then_some((partition, epoch))
-        });
-        led.collect()
-    }
-
-    /// Whether any of them belongs to a topic that has not been requested from the source.
-    fn lacks_any(&self, led: &[LedCopy]) -> bool {
-        let view = self.source.view();
-        !view.brokers.is_empty()
-            && led.iter().any(|(partition, _)| !view.topics.contains_key(&partition.topic))
-    }
-
-    /// Finalizes the copies whose cut-over has started. Returns true if some are not finished.
-    async fn end_copies(&self, led: &[LedCopy]) -> bool {
-        let mut is_ending = false;
-        for (partition, epoch) in led {
-            let Some((end, is_complete)) = local_copy::ending(partition) else { continue };
-            let may_end = match end {
-                CopyEnd::Never => {
-                    self.status.resume(partition.id);
-                    continue;
-                }
-                CopyEnd::Waiting => {
-                    is_ending = true;
-                    self.status.set(partition.id, held(partition));
-                    continue;
-                }
-                CopyEnd::Freezing | CopyEnd::Complete if !is_complete => self.is_copied(partition).await,
-                _ => Ok(()),
-            };
-            let state = match may_end {
-                Ok(()) if end.is_return() => rested(partition),
-                Ok(()) if partition.is_stalled() => CopyState::Waiting(STALLED.to_owned()),
-                Ok(()) => self.end_copy(partition, *epoch, end).await,
-                Err(why) => CopyState::Waiting(why.to_string()),
-            };
-            is_ending |= !matches!(state, CopyState::Frozen | CopyState::Ended | CopyState::Returned);
-            self.status.set(partition.id, state);
-        }
-        is_ending
-    }
-
-    /// Whether a copy has all records of the source and all records acknowledged to producers.
-    async fn is_copied(&self, partition: &Partition) -> Result<(), SyncError> {
-        if partition.is_forwarding() {
-            return Err(SyncError::Forwarding);
-        }
-        const LATEST: i64 = -1;
-        let found = self.source.offset_for(&partition.topic, partition.id.partition, LATEST).await;
-        let (source_end, end) = (found?, partition.offsets().log_end.0);
-        if end >= source_end { Ok(()) } else { Err(SyncError::Behind { end, source_end }) }
-    }
-
-    async fn end_copy(&self, partition: &Arc<Partition>, epoch: i32, end: CopyEnd) -> CopyState {
-        let (ended, state) = match end {
-            CopyEnd::Freezing | CopyEnd::Frozen => {
-                (local_copy::freeze(partition, epoch).await, CopyState::Frozen)
-            }
-            _ => (
-                local_copy::end(partition, epoch, self.context.host.clock().latest_ms()).await,
-                CopyState::Ended,
-            ),
-        };
-        match ended {
-            Ok(end) if partition.offsets().high_watermark >= end => state,
-            Ok(_) => waiting_for_replicas(),
-            Err(error) => CopyState::Waiting(error.to_string()),
-        }
-    }
-
-    async fn refresh(&self, image: &Image, led: &[LedCopy], (topics, access): &mut (TopicSync, AccessSync)) {
-        let is_owner = self.standby.is_none() && self.context.owns(&self.mirror, image);
-        let mut names: Vec<Str> = led.iter().map(|(partition, _)| partition.topic.clone()).collect();
-        names.dedup();
-        let found = match self.source.refresh(if is_owner { None } else { Some(&names) }).await {
-            Ok(response) if is_owner => topics.keep(self, image, &response).await.map(Some),
-            Ok(_) => Ok(None),
-            Err(error) => Err(error.into()),
-        };
-        if let Err(why) = &found {
-            logging::info!(mirror = %self.mirror.name, why = why.to_string(), "cannot query the mirror source");
-        }
-        let is_kept = is_owner && found.is_ok();
-        self.status.record_refresh(self.context.host.clock().now(), found);
-        if is_kept && let Some(obstacle) = Box::pin(access.keep(self, image)).await {
-            if !obstacle.is_empty() {
-                logging::info!(mirror = %self.mirror.name, obstacle, "cannot copy ACLs or quotas from the mirror source");
-            }
-            self.status.set_access_obstacle(obstacle);
-        }
-    }
-}
-
-/// The state of a partition that returns to the source. It accepts no appends, so it is done once fully replicated.
-fn rested(partition: &Partition) -> CopyState {
-    let offsets = partition.offsets();
-    if offsets.high_watermark == offsets.log_end { CopyState::Returned } else { waiting_for_replicas() }
-}
-
-/// The state of a partition with paused producers. Forwarded records must arrive before the source denies writes.
-fn held(partition: &Partition) -> CopyState {
-    if partition.is_forwarding() {
-        CopyState::Waiting(SyncError::Forwarding.to_string())
-    } else {
-        CopyState::Held
-    }
-}
-
-fn waiting_for_replicas() -> CopyState {
-    CopyState::Waiting("its replicas have not caught up".to_owned())
-}
-
-pub(super) fn node_options(context: &MirrorContext, mirror: &Mirror) -> Result<NodeOptions, SecurityError> {
-    let security = ClientSecurity::of(&mirror.client)?;
-    if let (Some(security), Some(source)) = (&security, &context.config.aws_credentials) {
-        security.use_aws_credentials(source);
-    }
-    let client_id = Some(mirror.client_id.clone());
-    Ok(NodeOptions {
-        connection: ConnectionOptions { client_id, ..ConnectionOptions::default() },
-        security,
-        ..NodeOptions::default()
-    })
-}
-
-fn cluster(host: &Host, mirror: &Mirror, node: NodeOptions) -> Cluster {
-    let options = ClusterOptions { node, retry_max: REFRESH_RETRY_MAX, ..Default::default() };
-    Cluster::new(host, mirror.bootstrap.iter().cloned(), options)
-}
-
-/// A client of a mirror's source.
-pub(super) fn source(context: &MirrorContext, mirror: &Mirror) -> Result<Cluster, SecurityError> {
-    Ok(cluster(&context.host, mirror, node_options(context, mirror)?))
-}
-
-/// Describes an error from the source and how to fix it.
-pub(super) fn to_message(error: &ClusterError) -> String {
-    match error {
-        ClusterError::Call(CallError::Connect { peer, reason, .. }) => {
-            format!(
-                "cannot connect to {peer} ({reason}): brokers must reach every broker of the source by the address that it advertises"
-            )
-        }
-        ClusterError::Refused { what, code, .. } if is_denied(*code) => {
-            format!("the source does not allow this user to read {what}: grant it DESCRIBE and READ there")
-        }
-        error => error.to_string(),
-    }
-}
-
-pub(super) fn is_denied(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::GroupAuthorizationFailed
-            | ErrorCode::ClusterAuthorizationFailed
-    )
 }
 
 /// The minimum and maximum backoff after consecutive failures.
@@ -351,4 +105,33 @@ pub(super) fn waits() -> (Duration, Duration) {
 /// The time of the next check of a diverged partition.
 pub(super) fn after_divergence(now: Instant) -> Instant {
     now + bounds::MIRROR_DIVERGED_WAIT
+}
+
+/// The state of a standby on one broker. Each lock is held for a whole pass, so that no pass overwrites a later one.
+pub(super) struct Standby {
+    pub(super) objects: tokio::sync::Mutex<LastExport>,
+    pub(super) positions: tokio::sync::Mutex<()>,
+    /// Why no records may be fetched.
+    pub(super) source_obstacle: Mutex<Option<String>>,
+}
+
+impl Standby {
+    pub(super) fn new() -> Standby {
+        Standby {
+            objects: Default::default(),
+            positions: Default::default(),
+            source_obstacle: Mutex::new(Some("the primary was not reached yet".to_owned())),
+        }
+    }
+
+    pub(super) fn source_obstacle(&self) -> Option<String> {
+        self.source_obstacle.lock().clone()
+    }
+}
+
+/// The primary sends its objects only if they have changed.
+#[derive(Default)]
+pub(super) struct LastExport {
+    pub(super) digest: Option<u64>,
+    pub(super) content: Content,
 }

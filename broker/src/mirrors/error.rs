@@ -4,7 +4,7 @@ use metadata::pair::calls::Failure;
 use protocol::ErrorCode;
 use wire::client::{CallError, ClusterError, SecurityError};
 
-use super::copying::to_message;
+use super::source::to_message;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {

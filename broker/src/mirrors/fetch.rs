@@ -10,7 +10,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, CollectMap, ErrorCode, Str, Uuid, bounds};
 use wire::client::{CallError, ClusterError, Node};
 
-use super::copying::to_message;
+use super::source::to_message;
 use crate::clients::fetch_sessions::INITIAL_EPOCH;
 use crate::mirrors::local_copy::MirrorPosition;
 use crate::replication::replica_fetchers::FollowedPartition;

@@ -21,11 +21,11 @@ use tracing::Instrument;
 use wire::client::{Node, Target, View};
 
 use super::OwnedTask;
-use super::copying::{self, Copying, LedCopy, to_message};
+use super::copying::{self, Copying, LedCopy, Standby};
 use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
 use super::fetch::{self, FetchItem, NoResponse, SourceLink};
 use super::log_start::LogStarts;
-use super::standby::Standby;
+use super::source::{is_denied, to_message};
 use super::status::CopyState;
 use crate::mirrors::local_copy::{self, MirrorError, MirroredRecords};
 use crate::partition::Partition;
@@ -301,7 +301,7 @@ async fn take_over(
             fetcher.waits(followed, copying::after_divergence(now));
         }
         Err(error) => {
-            if matches!(error, NotCopied::Refused(code) if !copying::is_denied(code)) {
+            if matches!(error, NotCopied::Refused(code) if !is_denied(code)) {
                 copying.is_stale.notify_one();
             }
             copying.status.set(partition.id, CopyState::Waiting(error.to_string()));

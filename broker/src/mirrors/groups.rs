@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::{GroupOperation, Presence, TopicPartition};
-use host::{Instant, Mutex};
 use metadata::configs::Values;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::{ConfigResource, Image, Mirror, ResourceType};
@@ -24,7 +23,9 @@ use protocol::{ErrorCode, Str, bounds};
 use wire::client::{ClusterError, CommittedOffset};
 
 use super::MirrorContext;
-use super::copying::{Copying, is_denied, to_message};
+use super::copying::Copying;
+use super::group_progress::LastSync;
+use super::source::{is_denied, to_message};
 use crate::group_lag;
 use crate::mirrors::error::SyncError;
 use crate::settings::write_policy::CopyEnd;
@@ -157,22 +158,6 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
     found
 }
 
-/// The result of the last synchronization of one partition of a group by this broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct LastSync {
-    /// The committed offset at the source.
-    source: i64,
-    /// The offset that the mirror committed here; None if a client has committed here since.
-    left: Option<CommittedOffset>,
-}
-
-/// By group.
-type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
-
-/// The groups that this broker coordinates.
-#[derive(Default)]
-pub(super) struct GroupOffsets(Mutex<LastSyncs>);
-
 /// Whether the source's offset replaces the local one. `source` is limited to the end of the copy.
 fn replaces(
     (source, source_offset): (&CommittedOffset, i64),
@@ -300,38 +285,6 @@ pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> R
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
-    }
-}
-
-/// A group that waits for its offsets.
-struct Arrival {
-    /// The progress of the copy of the group's partitions, and the time of its last change.
-    copied: i64,
-    since: Instant,
-    requested_at: Instant,
-}
-
-/// Groups that wait, by name.
-#[derive(Default)]
-pub(super) struct Arrivals(Mutex<BTreeMap<Str, Arrival>>);
-
-impl Arrivals {
-    fn forget(&self, group: &Str) {
-        self.0.lock().remove(group);
-    }
-
-    /// Whether the copy has made no progress for too long.
-    fn is_given_up(&self, group: &Str, copied: i64, now: Instant) -> bool {
-        let mut waiting = self.0.lock();
-        // Clients that are still waiting retry soon.
-        waiting.retain(|_, arrival| now - arrival.requested_at < bounds::MIRROR_GROUP_WAIT_MAX);
-        let arrival =
-            waiting.entry(group.detached()).or_insert(Arrival { copied, since: now, requested_at: now });
-        if arrival.copied != copied {
-            (arrival.copied, arrival.since) = (copied, now);
-        }
-        arrival.requested_at = now;
-        now - arrival.since >= bounds::MIRROR_GROUP_WAIT_MAX
     }
 }
 

@@ -16,7 +16,7 @@ use security::console;
 use wire::client::{Cluster, ClusterError, ClusterOptions, NodeOptions, Pool};
 
 use super::MirrorContext;
-use super::copying::node_options;
+use super::source::node_options;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Applies for one `EXCHANGE_TIMEOUT` after a change, because the partner's next step usually follows.

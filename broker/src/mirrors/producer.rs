@@ -24,7 +24,7 @@ use wire::BoxFuture;
 use wire::client::{Cluster, SecurityError};
 
 use super::context::MirrorContext;
-use super::copying;
+use super::source;
 use crate::partition::waiters::Commit;
 use crate::partition::{CommitWait, ForwardedProduce, Partition};
 
@@ -39,7 +39,7 @@ pub(crate) struct NotForwarded;
 
 impl SourceProducer {
     pub(super) fn new(context: &MirrorContext, mirror: &Mirror) -> Result<SourceProducer, SecurityError> {
-        Ok(SourceProducer { source: copying::source(context, mirror)? })
+        Ok(SourceProducer { source: source::client(context, mirror)? })
     }
 
     /// Forwards a batch. Batches reach the source in call order. The returned future waits for the response and yields

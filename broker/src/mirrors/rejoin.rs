@@ -22,7 +22,8 @@ use wire::client::saved::TailLog;
 use wire::client::{Cluster, ClusterError, SecurityError};
 
 use super::partner::{Contact, Partner};
-use super::{MirrorContext, Mirrors, OwnedTask, copying};
+use super::source;
+use super::{MirrorContext, Mirrors, OwnedTask};
 use crate::mirrors::local_copy::{self, MirrorError, SavedEnd};
 use crate::partition::{Partition, ReplayError, Role};
 
@@ -190,7 +191,7 @@ impl Rejoin {
 
     /// A client with the current metadata of the primary, and the topic for the records.
     async fn connect(&self) -> Result<(Cluster, Str), RejoinError> {
-        let primary = copying::source(&self.context, &self.mirror)?;
+        let primary = source::client(&self.context, &self.mirror)?;
         let cluster_id = primary.refresh(None).await?.cluster_id;
         let image = self.context.metadata.current();
         let (own, Contact { pair: other, .. }) =

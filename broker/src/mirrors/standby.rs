@@ -10,6 +10,7 @@
 mod deleted_topics;
 mod drill;
 mod export;
+mod limits;
 mod objects;
 mod positions;
 
@@ -17,13 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use host::Mutex;
 use metadata::pair::calls::Failure;
 use metadata::pair::objects::calls::Reply;
 use metadata::pair::objects::{Kind, notes};
 use metadata::pair::{Pair, Phase};
 
-use super::copying::Copying;
+use super::copying::{Copying, Standby};
 use super::error::SyncError;
 use super::{MirrorContext, Mirrors};
 
@@ -32,27 +32,7 @@ pub(super) use deleted_topics::expire;
 const INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 
-/// The state of a standby on one broker. Each lock is held for a whole pass, so that no pass overwrites a later one.
-pub(super) struct Standby {
-    objects: tokio::sync::Mutex<objects::LastExport>,
-    positions: tokio::sync::Mutex<()>,
-    /// Why no records may be fetched.
-    source_obstacle: Mutex<Option<String>>,
-}
-
 impl Standby {
-    pub(super) fn new() -> Standby {
-        Standby {
-            objects: Default::default(),
-            positions: Default::default(),
-            source_obstacle: Mutex::new(Some("the primary was not reached yet".to_owned())),
-        }
-    }
-
-    pub(super) fn source_obstacle(&self) -> Option<String> {
-        self.source_obstacle.lock().clone()
-    }
-
     /// Like `of_primary`, and starts or stops the fetchers.
     fn accept<T>(&self, copying: &Copying, reply: Reply<T>) -> Result<T, SyncError> {
         let result = of_primary(&copying.context, reply);

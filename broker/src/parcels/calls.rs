@@ -5,33 +5,23 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use metadata::Image;
+use protocol::ErrorCode;
 use protocol::batch::Batch;
 use protocol::messages::EnvelopeRequest;
 use protocol::messages::envelope_request::{CarriedBatch, CarriedRun};
 use protocol::messages::envelope_response::AppendResult;
-use protocol::{ErrorCode, Str};
 use wire::BoxFuture;
 
 use super::Parcels;
-use super::queues::{Queued, Run, failure};
+use super::queues::{CALL_BYTES, Queued, Run, failure};
 use crate::replication::replica_fetchers::HeldBatches;
 
-/// A run and a call get no further batches when they have this size.
-pub(super) const CALL_BYTES: usize = 2 << 20;
 const NO_RESPONSE: &str = "the leader of the partition did not respond to this broker";
 
 /// Serves an append call on this broker. It takes the batches in the order of the call, and returns a result for each,
 /// or none if the call must be repeated.
 pub type Appender =
     Arc<dyn Fn(EnvelopeRequest, Vec<Batch>) -> BoxFuture<'static, Vec<AppendResult>> + Send + Sync>;
-
-/// What the leader needs to verify a transactional batch.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Transaction {
-    pub(crate) id: Str,
-    pub(crate) producer: (i64, i16),
-    pub(crate) produce_version: i16,
-}
 
 pub(super) struct Call {
     leader: i32,

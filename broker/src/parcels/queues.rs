@@ -19,8 +19,18 @@ use wire::Context;
 
 use super::Carried;
 use super::Contents;
-use super::calls::{CALL_BYTES, Transaction};
 use crate::settings::broken::Broken;
+
+/// A run and a call get no further batches when they have this size.
+pub(super) const CALL_BYTES: usize = 2 << 20;
+
+/// What the leader needs to verify a transactional batch.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Transaction {
+    pub(crate) id: Str,
+    pub(crate) producer: (i64, i16),
+    pub(crate) produce_version: i16,
+}
 
 /// How long batches may arrive that the producer sent before it learned of a failure.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(2);

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use protocol::ErrorCode;
 use protocol::Str;
 
 use super::acquire::OFFSETS_IN_FLIGHT_MAX;
@@ -38,6 +39,15 @@ pub enum AcknowledgeError {
     NotDelivered(i64),
     #[error("share.renew.acknowledge.enable is false for this group.")]
     RenewDisabled,
+}
+
+impl AcknowledgeError {
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            AcknowledgeError::NotHeld(_) | AcknowledgeError::RenewDisabled => ErrorCode::InvalidRecordState,
+            AcknowledgeError::NotDelivered(_) => ErrorCode::InvalidRequest,
+        }
+    }
 }
 
 impl Acknowledgement {

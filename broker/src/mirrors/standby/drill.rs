@@ -16,10 +16,10 @@ use protocol::messages::DescribeClusterResponse;
 use protocol::{CollectMap, InternalTopic, Str};
 use wire::{Context, Operation, Resource, ResourceType};
 
-use super::export::{secrets_obstacle, services};
+use super::limits::{secrets_obstacle, services};
 use super::{INTERVAL, of_primary, own_state};
 use crate::cluster::auto_creation;
-use crate::mirrors::copying::to_message;
+use crate::mirrors::source::to_message;
 use crate::mirrors::{MirrorContext, Mirrors};
 
 /// A call that includes the check of the link back gets twice this time.

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::Image;
 use metadata::acls::Authorizer;
 use metadata::pair::calls::Failure;
-use metadata::pair::objects::calls::{
-    Content, Export, Import, Imported, ObjectCall, ObjectChange, Origin, reply_in,
-};
+use metadata::pair::objects::calls::{Export, Import, Imported, ObjectCall, ObjectChange, Origin, reply_in};
 use metadata::pair::objects::comparison::Comparison;
 use metadata::pair::objects::notes::{self, Note};
 use metadata::pair::objects::{self, Key, Kind};
@@ -17,10 +15,10 @@ use protocol::bounds;
 use protocol::messages::EnvelopeRequest;
 use security::console;
 
-use super::export::{explicit_rules, services};
+use super::limits::{explicit_rules, services};
 use super::{Standby, deleted_topics, own_state};
 use crate::mirrors::MirrorContext;
-use crate::mirrors::copying::Copying;
+use crate::mirrors::copying::{Copying, LastExport};
 use crate::mirrors::error::SyncError;
 use crate::mirrors::topics::create_offsets_topic;
 
@@ -31,13 +29,6 @@ const ROUNDS_MAX: usize = 8;
 
 /// A paused standby still serves reads, so it must learn of revoked access.
 const COPIED_IN_A_PAUSE: [Kind; 3] = [Kind::User, Kind::AccessKey, Kind::Acl];
-
-/// The primary sends its objects only if they have changed.
-#[derive(Default)]
-pub(super) struct LastExport {
-    digest: Option<u64>,
-    content: Content,
-}
 
 /// One pass. The notes then name the objects that are missing.
 pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), SyncError> {

@@ -1,0 +1,56 @@
+//! What a mirror remembers about the groups whose offsets it copies.
+
+use std::collections::BTreeMap;
+
+use coordinator::TopicPartition;
+use host::{Instant, Mutex};
+use protocol::{Str, bounds};
+use wire::client::CommittedOffset;
+
+/// The result of the last synchronization of one partition of a group by this broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct LastSync {
+    /// The committed offset at the source.
+    pub(super) source: i64,
+    /// The offset that the mirror committed here; None if a client has committed here since.
+    pub(super) left: Option<CommittedOffset>,
+}
+
+/// By group.
+pub(super) type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
+
+/// The groups that this broker coordinates.
+#[derive(Default)]
+pub(super) struct GroupOffsets(pub(super) Mutex<LastSyncs>);
+
+/// A group that waits for its offsets.
+pub(super) struct Arrival {
+    /// The progress of the copy of the group's partitions, and the time of its last change.
+    pub(super) copied: i64,
+    pub(super) since: Instant,
+    pub(super) requested_at: Instant,
+}
+
+/// Groups that wait, by name.
+#[derive(Default)]
+pub(super) struct Arrivals(pub(super) Mutex<BTreeMap<Str, Arrival>>);
+
+impl Arrivals {
+    pub(super) fn forget(&self, group: &Str) {
+        self.0.lock().remove(group);
+    }
+
+    /// Whether the copy has made no progress for too long.
+    pub(super) fn is_given_up(&self, group: &Str, copied: i64, now: Instant) -> bool {
+        let mut waiting = self.0.lock();
+        // Clients that are still waiting retry soon.
+        waiting.retain(|_, arrival| now - arrival.requested_at < bounds::MIRROR_GROUP_WAIT_MAX);
+        let arrival =
+            waiting.entry(group.detached()).or_insert(Arrival { copied, since: now, requested_at: now });
+        if arrival.copied != copied {
+            (arrival.copied, arrival.since) = (copied, now);
+        }
+        arrival.requested_at = now;
+        now - arrival.since >= bounds::MIRROR_GROUP_WAIT_MAX
+    }
+}
