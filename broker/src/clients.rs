@@ -1,8 +1,4 @@
-//! State that the broker keeps for client connections: listeners, connection limits, fetch sessions, quotas.
+//! The connections of clients: listeners, and quotas for request time.
 
-pub mod fetch_sessions;
-pub mod lifecycle;
 pub mod listeners;
 pub mod request_time_quotas;
-pub mod steering;
-pub mod zones;

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use host::{Host, Mutex};
 use protocol::messages::EnvelopeRequest;
+use replica::cluster::controller_link::{ControllerLink, ForwardError};
+use replica::cluster::metadata_cache::MetadataCache;
+use replica::replication::local_logs::LocalLogs;
 use security::console::{self, Authenticator, Identity, LogIn, Session, SessionChange, SessionToken};
 use security::{AuditLog, NodeSecurity};
-
-use crate::cluster::controller_link::{ControllerLink, ForwardError};
-use crate::cluster::metadata_cache::MetadataCache;
-use crate::replication::local_logs::LocalLogs;
 
 /// Long enough for the election of another controller.
 const STORE_WAIT: Duration = Duration::from_secs(8);

@@ -1,4 +1,4 @@
-//! The broker: stores and replicates partitions, and handles client requests.
+//! The broker: accepts clients, and handles their frequent requests with the parts in the crates below this directory.
 //!
 //! Start with `broker.rs`. See the table of modules in `ARCHITECTURE.md` for their roles and allowed dependencies.
 //!
@@ -6,31 +6,16 @@
 
 mod broker;
 pub mod clients;
-pub mod cluster;
 pub mod console_users;
-pub mod coordinators;
-pub mod disks;
 pub mod dispatch;
-pub mod errors;
-pub mod group_coordinator;
-pub mod group_lag;
 pub mod handlers;
-pub mod metrics;
-pub mod mirrors;
-pub mod parcels;
-pub mod partition;
-pub mod replication;
-pub mod settings;
-pub mod share_partitions;
-pub mod share_state;
 pub mod start_error;
-pub mod transactions;
 pub mod validation;
 
 pub use broker::{Broker, ServiceCalls};
-pub use cluster::controller_link::ControllerEndpoints;
-pub use disks::log_dirs::Error as LogDirsError;
 pub use metrics::MetricsText;
+pub use replica::cluster::controller_link::ControllerEndpoints;
+pub use replica::disks::log_dirs::Error as LogDirsError;
 pub use settings::broken::Broken;
 pub use settings::config::{BrokerConfig, ConfigError};
 pub use settings::http_config::HttpConfig;

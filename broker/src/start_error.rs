@@ -1,9 +1,8 @@
 //! The errors that stop the start of a broker.
 
 use protocol::Str;
+use replica::disks::log_dirs;
 use security::Unsecured;
-
-use crate::disks::log_dirs;
 
 /// Why a broker failed to start. The messages are written for the operator.
 #[derive(Debug, thiserror::Error)]

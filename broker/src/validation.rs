@@ -23,13 +23,13 @@ use host::{Disk, Host, Instant, WarningLimiter};
 use protocol::batch::{
     AppendError, AppendRules, Batch, BatchError, BatchHeader, Compression, validate_for_append,
 };
+use settings::validation::Validation;
 use tokio::sync::Mutex;
 
 use self::findings::{Doubt, Findings};
 use self::pass::{Loaded, Pass};
 pub use self::source::{LoadError, SchemaSource};
 use self::workers::Workers;
-use crate::settings::validation::Validation;
 
 /// Limits all validation of one request.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);

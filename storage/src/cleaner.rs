@@ -19,7 +19,7 @@
 //! | a record of an aborted transaction | never |
 //! | a transaction marker | while a batch of its transaction remains, and then like a tombstone |
 //! | the last batch of a producer or of the log | at least as an empty batch, for the next sequence number or offset |
-//! | the first batch of a leader epoch after 0 | at least as an empty batch. A new replica learns from it where the previous epoch ends, and as a leader tells diverged followers |
+//! | the first batch of a leader epoch after 0 | at least as an empty batch. A new replica learns from it where the previous epoch ends, which a leader needs to find diverged followers |
 //!
 //! **Invariant:** the cleaner only reads the log. A failed or cancelled cleaning leaves only files in its own
 //! directory.

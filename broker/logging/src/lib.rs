@@ -7,10 +7,16 @@ pub use tracing;
 /// Modules, and the names that they and their submodules have in the log. The first match applies.
 const RELEASED: &[(&str, &str)] = &[
     ("broker::console_users", "broker::monitoring::console_users"),
-    ("broker::mirrors::task", "broker::mirrors::copying"),
+    ("coordination", "broker"),
+    ("metrics", "broker::metrics"),
+    ("mirrors::task", "broker::mirrors::copying"),
+    ("mirrors", "broker::mirrors"),
     ("operations::maintenance::comparison::moves", "broker::maintenance::comparison"),
     ("operations::server", "broker::broker"),
     ("operations", "broker"),
+    ("replica::lifecycle", "broker::clients::lifecycle"),
+    ("replica", "broker"),
+    ("zones", "broker"),
 ];
 
 const TARGET_BYTES_MAX: usize = 96;

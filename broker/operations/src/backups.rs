@@ -26,17 +26,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::auto_creation::{AutoCreation, Requester};
-use broker::group_coordinator::GroupCoordinator;
-use broker::replication::local_logs::LocalLogs;
-use broker::settings::config::backup_secret;
-use broker::settings::tiering::LogBackup;
 use bucket::Bucket;
+use coordination::group_coordinator::GroupCoordinator;
 use host::{Instant, Mutex};
 use metadata::{ConfigResource, Image, Topic};
 use protocol::config::Value;
 use protocol::ids::PartitionId;
 use protocol::{InternalTopic, Str, Uuid};
+use replica::cluster::auto_creation::{AutoCreation, Requester};
+use replica::replication::local_logs::LocalLogs;
+use settings::config::backup_secret;
+use settings::tiering::LogBackup;
 use tiered::backup::{
     Backup, BackupKey, BackupKeys, BackupWriter, ClusterState, Coverage, HistoryWriter, State,
 };

@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::coordinators::{locate, response_of};
-use broker::group_coordinator::GroupCoordinator;
-use broker::replication::holds::{Delivered, Reader};
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::Peers;
+use coordination::coordinators::{locate, response_of};
+use coordination::group_coordinator::GroupCoordinator;
 use coordinator::{Fetch, GroupOperation};
 use futures_util::future::join_all;
 use metadata::deliveries::{Delivery, group_of};
@@ -18,6 +15,9 @@ use protocol::ids::PartitionId;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{InternalTopic, Str, bounds};
+use replica::replication::holds::{Delivered, Reader};
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::Peers;
 use wire::client::ClientSecurity;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use broker::Broker;
 use broker::dispatch::{Apis, Row};
 use broker::handlers::access::Access::*;
 use protocol::{ApiKey, Request};
-use wire::{Api, Context, Reply, Table};
+use wire::{Api, Context, Reply};
 
 use crate::handlers::*;
 use crate::server::BrokerServer;

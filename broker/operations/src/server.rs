@@ -16,9 +16,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use broker::Broker;
-use broker::cluster::controller_link;
 use host::{Mutex, Task};
 use protocol::bounds;
+use replica::cluster::controller_link;
 use storage::{CheckpointKind, CleanShutdown};
 
 use crate::maintenance::log_cleaner::LogCleaner;

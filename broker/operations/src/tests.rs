@@ -19,7 +19,7 @@ mod logs_out_of_reach;
 mod metadata;
 mod metrics;
 mod moving_logs;
-#[path = "../../src/metrics/telemetry/otlp/payloads.rs"]
+#[path = "../../metrics/src/telemetry/otlp/payloads.rs"]
 mod payloads;
 mod producing;
 mod quotas;

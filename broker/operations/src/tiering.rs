@@ -19,16 +19,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::partition::Partition;
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::Peers;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::configs::ConfigResource;
 use metadata::{Image, Topic};
 use protocol::config::Value;
 use protocol::{InternalTopic, Uuid};
+use replica::cluster::controller_link::ControllerLink;
+use replica::partition::Partition;
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::Peers;
 use tiered::{CacheDir, TopicEntry, TransferLimits};
 use wire::client::ClientSecurity;
 

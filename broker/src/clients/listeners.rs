@@ -9,16 +9,16 @@ use host::{Host, SocketOptions};
 use metadata::Image;
 use metadata::config_layers::ConfigLayers;
 use metadata::quotas::IP;
+use metrics::Watcher;
 use protocol::config::{Configs, SecurityProtocol, Value};
 use protocol::{Str, bounds};
 use security::NodeSecurity;
+use settings::config::BrokerConfig;
 use wire::{
     AddressRates, Bound, ConnectionLimits, ConnectionQuotas, FrameBudget, ListenerLimits, RequestTimeQuotas,
     Server, ServerConfig,
 };
 
-use crate::metrics::Watcher;
-use crate::settings::config::BrokerConfig;
 use crate::start_error::StartError;
 
 /// State shared by all listeners.

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Clock;
+use replica::cluster::metadata_cache::MetadataCache;
 use security::{ClientQuotas, Rate};
 use wire::Context;
-
-use crate::cluster::metadata_cache::MetadataCache;
 
 pub struct RequestTimeQuotas {
     pub clock: Clock,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use coordination::coordinators::locate;
+use coordination::transactions::{Addition, for_client, may_hang};
 use coordinator::Producer;
 use protocol::coordinator_keys::partition_of;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -9,8 +11,6 @@ use protocol::{ErrorCode, InternalTopic, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::coordinators::locate;
-use crate::transactions::{Addition, for_client, may_hang};
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
 
+use coordination::transactions::{Addition, by_topic, for_client};
 use coordinator::{Producer, TopicPartition};
 use futures_util::future::Either;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -14,12 +15,11 @@ use protocol::messages::add_partitions_to_txn_response::{
 };
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
+use replica::cluster::topic_view::is_internal;
 use security::is_from_broker;
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::cluster::topic_view::is_internal;
-use crate::transactions::{Addition, by_topic, for_client};
 
 const FIRST_BROKER_VERSION: i16 = 4;
 

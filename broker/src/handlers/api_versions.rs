@@ -6,11 +6,11 @@ use metadata::features::{Feature, supported};
 use protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Str};
+use replica::replication::follower_checks;
 use wire::{Context, Reply, api_versions_response};
 
 use super::standby;
 use crate::broker::Broker;
-use crate::replication::follower_checks;
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use coordination::group_coordinator::{GroupError, accepted, protection};
 use coordinator::{ClientRights, ConsumerHeartbeat, GroupOperation, check_consumer_heartbeat};
 use metadata::features::GROUP_VERSION;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -11,7 +12,6 @@ use wire::{Context, Operation, Reply, Resource};
 
 use super::access::Access;
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted, protection};
 
 pub async fn handle(
     broker: Arc<Broker>,

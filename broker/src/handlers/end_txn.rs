@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use coordination::transactions::for_client;
 use coordinator::{Producer, TransactionOperation};
 use protocol::ErrorCode;
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::transactions::for_client;
 
 /// From this version on, the client takes a new epoch from each response (transaction version 2).
 const BUMPS_EPOCH_FROM: i16 = 5;

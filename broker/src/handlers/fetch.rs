@@ -24,25 +24,23 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use host::Instant;
 use metadata::{Image, Topic};
+use metrics::Held;
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str, Uuid, bounds};
+use replica::errors::Coded;
+use replica::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use replica::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
+use replica::partition::waiters::{Isolation, Wake};
+use replica::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 use wire::{Context, Operation, Reply, Resource};
 
 use self::response::{partition_response, refused_all};
 use self::session::{name_of, session_request};
 use super::relay;
 use crate::broker::Broker;
-use crate::clients::fetch_sessions::{
-    FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef,
-};
-use crate::errors::Coded;
-use crate::metrics::Held;
-use crate::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
-use crate::partition::waiters::{Isolation, Wake};
-use crate::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> Reply<FetchResponse> {
     let limit = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -212,7 +210,7 @@ impl Fetch {
         }
         let has_rack = follower.is_none() && cx.version >= 11 && !request.rack_id.is_empty();
         if has_rack {
-            crate::clients::zones::note_consumer(&broker.config, &image, &cx, &request.rack_id);
+            zones::note_consumer(&broker.config, &image, &cx, &request.rack_id);
         }
         let rack = (has_rack && broker.config.selects_by_rack_in(&image)).then(|| request.rack_id.detached());
         let fetch = Fetch {

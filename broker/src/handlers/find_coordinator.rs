@@ -4,18 +4,18 @@
 
 use std::sync::Arc;
 
+use coordination::coordinators::{Location, locate};
 use coordinator::share_state::ShareKey;
 use metadata::Image;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse, MetadataResponse};
 use protocol::{ErrorCode, InternalTopic, Str};
+use replica::cluster::auto_creation::Requester;
 use security::denial;
 use wire::{Context, Operation, Reply, Resource};
 
 use super::{referral, standby};
 use crate::broker::Broker;
-use crate::cluster::auto_creation::Requester;
-use crate::coordinators::{Location, locate};
 
 /// Kafka's `CoordinatorType`.
 const GROUP: i8 = 0;

@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
+use coordination::transactions::for_client;
 use coordinator::{Producer, TransactionOperation};
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use replica::errors::Coded;
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::transactions::for_client;
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use coordination::coordinators::response_of;
+use coordination::group_coordinator::protection;
 use coordinator::{GroupOperation, Join, check_join};
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::coordinators::response_of;
-use crate::group_coordinator::protection;
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = cx.version;

@@ -18,13 +18,13 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, Str, bounds};
+use replica::errors::Coded;
+use replica::partition::waiters::Isolation;
+use replica::partition::{OffsetError, OffsetQuery, Partition};
 use wire::{Context, Operation, Reply, Resource};
 
 use super::relay;
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::partition::waiters::Isolation;
-use crate::partition::{OffsetError, OffsetQuery, Partition};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

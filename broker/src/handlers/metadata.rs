@@ -10,14 +10,14 @@ use protocol::messages::metadata_response::{
 };
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
+use replica::cluster::auto_creation::Requester;
+use replica::cluster::topic_view::{self, PartitionView};
+use replica::replication::follower_checks;
 use wire::{Context, Operation, Reply, Resource, ResourceType};
+use zones::steering;
 
 use super::{referral, standby};
 use crate::broker::Broker;
-use crate::clients::steering;
-use crate::cluster::auto_creation::Requester;
-use crate::cluster::topic_view::{self, PartitionView};
-use crate::replication::follower_checks;
 
 /// The first version with a top-level error code.
 const ERROR_OF_ALL_FROM: i16 = 13;

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coordination::coordinators::response_of;
+use coordination::group_coordinator::protection;
 use coordinator::{Commit, GroupOperation, TopicPartition};
 use metadata::{Image, Topic};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -14,8 +16,6 @@ use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::coordinators::response_of;
-use crate::group_coordinator::protection;
 
 pub async fn handle(
     broker: Arc<Broker>,

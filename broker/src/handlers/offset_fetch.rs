@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coordination::coordinators::response_of;
 use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition};
 use futures_util::future::join_all;
 use metadata::{Image, Mirror, deliveries};
@@ -18,7 +19,6 @@ use wire::{BoxFuture, Context, Operation, Reply, Resource};
 
 use super::access::Access;
 use crate::broker::Broker;
-use crate::coordinators::response_of;
 
 type PendingOffsets = BoxFuture<'static, Result<Vec<FetchedOffset>, ErrorCode>>;
 

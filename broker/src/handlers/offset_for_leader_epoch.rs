@@ -9,11 +9,11 @@ use protocol::ids::PartitionId;
 use protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use replica::errors::Coded;
 use wire::{Context, Operation, Reply, Resource};
 
 use super::relay;
 use crate::broker::Broker;
-use crate::errors::Coded;
 
 pub async fn handle(
     broker: Arc<Broker>,

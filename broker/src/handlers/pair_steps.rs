@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coordination::coordinators::{locate, response_of};
 use coordinator::TransactionOperation;
 use futures_util::future::join_all;
 use metadata::Image;
 use metadata::pair::calls::Cut;
+use mirrors::local_copy::{self, MirrorError, SavedEnd};
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use protocol::{ErrorCode, InternalTopic, Str};
+use replica::cluster::auto_creation::Requester;
 use wire::client::{ClusterError, Node};
 
 use crate::broker::Broker;
-use crate::cluster::auto_creation::Requester;
-use crate::coordinators::{locate, response_of};
-use crate::mirrors::local_copy::{self, MirrorError, SavedEnd};
 
 const TOPIC: InternalTopic = InternalTopic::TransactionState;
 const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];

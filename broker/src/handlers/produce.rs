@@ -26,14 +26,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::Instant;
 use metadata::Image;
+use mirrors::SourceProducer;
 use protocol::ErrorCode;
 use protocol::batch::BatchHeader;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{ProduceRequest, ProduceResponse};
+use replica::errors::Coded;
+use replica::partition::waiters::Commit;
+use replica::partition::{AppendRequest, CommitWait, Partition, RequiredFlush};
 use security::Rate;
+use settings::topic_settings::TopicSettings;
 use storage::Appended;
 use wire::{Context, Reply};
+use zones::parcels::Transport;
 
 use self::admission::{admit_to_log, refuse_all};
 pub use self::carried::appender;
@@ -43,12 +49,6 @@ use self::response::{accepted, explained, failed, pending, topic_response};
 use self::verification::Target;
 use self::waiting::{PendingCommit, Progress, Waiting};
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::mirrors::SourceProducer;
-use crate::parcels::Transport;
-use crate::partition::waiters::Commit;
-use crate::partition::{AppendRequest, CommitWait, Partition, RequiredFlush};
-use crate::settings::topic_settings::TopicSettings;
 
 /// KIP-516.
 const NAMES_TOPICS_BY_ID_FROM: i16 = 13;

@@ -17,12 +17,12 @@ use protocol::messages::{
     DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, WriteTxnMarkersRequest,
 };
 use protocol::{ErrorCode, Request, Str};
+use replica::replication::peers::RELAY_CLIENT_ID;
 use wire::{Context, Operation, Reply, Resource};
+use zones::steering;
 
 use super::access::Access;
 use crate::broker::Broker;
-use crate::clients::steering;
-use crate::replication::peers::RELAY_CLIENT_ID;
 
 /// A topic, a partition index, and the producer id of a marker or else 0.
 type Key = (Str, i32, i64);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coordination::share_partitions::Session;
 use coordinator::share_partition::Acknowledgement;
 use protocol::ids::PartitionId;
 use protocol::messages::share_acknowledge_response::{
@@ -12,7 +13,6 @@ use wire::{Context, Reply};
 
 use super::share_request::{Leaders, ShareRequest, by_topic, member};
 use crate::broker::Broker;
-use crate::share_partitions::Session;
 
 pub async fn handle(
     broker: Arc<Broker>,

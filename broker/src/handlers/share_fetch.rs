@@ -9,19 +9,19 @@ mod steering;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordination::share_partitions::{Delivered, Fetch, Session, Source};
 use coordinator::share_partition::{Acknowledgement, Demand};
+use metrics::Held;
 use protocol::ids::PartitionId;
 use protocol::messages::share_fetch_request::FetchPartition;
 use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use protocol::{ErrorCode, bounds};
+use replica::partition::read_set::Budget;
 use wire::{Context, Reply};
 
 use super::consumer_quotas;
 use super::share_request::{Outcome, ShareRequest, explained, member};
 use crate::broker::Broker;
-use crate::metrics::Held;
-use crate::partition::read_set::Budget;
-use crate::share_partitions::{Delivered, Fetch, Session, Source};
 
 /// The value of `share_acquire_mode` for a strict record limit.
 const RECORD_LIMIT: i8 = 1;

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
+use coordination::group_coordinator::{GroupError, accepted, protection};
 use coordinator::{ShareHeartbeat, ShareOperation, check_share_heartbeat};
 use metadata::features::SHARE_VERSION;
+use mirrors::OffsetKind;
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use super::access::Access;
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted, protection};
-use crate::mirrors::OffsetKind;
 
 pub async fn handle(
     broker: Arc<Broker>,

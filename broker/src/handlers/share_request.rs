@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coordination::share_partitions::{Member, PendingWrite, Queue, Session};
 use coordinator::share_partition::{Acknowledgement, DeliverySettings};
 use metadata::{Endpoint, Image};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
+use replica::errors::Coded;
 use wire::{Context, Operation, Resource};
 
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::share_partitions::{Member, PendingWrite, Queue, Session};
 
 /// The length of a UUID with dashes.
 const MEMBER_ID_CHARS_MAX: usize = 36;

@@ -1,12 +1,12 @@
 //! What the five requests of the share coordinator have in common: each partition is one call to its shard.
 
+use coordination::share_state::StateRequest;
 use coordinator::share_state::{CallKind, StateCall};
 use protocol::ErrorCode;
 use security::is_from_broker;
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::share_state::StateRequest;
 
 pub(super) fn perform<R: StateRequest>(broker: &Broker, cx: &Context, request: &R) -> Reply<R::Response> {
     let calls = request.calls();

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordination::group_coordinator::{GroupError, accepted, protection};
 use coordinator::{StreamsHeartbeat, StreamsOperation, StreamsResponse, check_streams_topics};
 use metadata::features::STREAMS_VERSION;
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -12,7 +13,6 @@ use wire::{Context, Operation, Reply, Resource};
 
 use super::access::Access;
 use crate::broker::Broker;
-use crate::group_coordinator::{GroupError, accepted, protection};
 
 pub async fn handle(
     broker: Arc<Broker>,

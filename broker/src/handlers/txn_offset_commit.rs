@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use coordination::coordinators::{PendingResponse, locate, response_of};
+use coordination::group_coordinator::protection;
 use coordinator::{Commit, GroupOperation, Producer, check_group_id};
 use protocol::batch::NO_SEQUENCE;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -15,13 +17,11 @@ use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use protocol::{ErrorCode, InternalTopic, Str};
+use replica::errors::Coded;
 use wire::{Context, Operation, Reply, Resource};
 
 use super::offset_commit::{prepare, refused};
 use crate::broker::Broker;
-use crate::coordinators::{PendingResponse, locate, response_of};
-use crate::errors::Coded;
-use crate::group_coordinator::protection;
 
 /// From this version on, the request itself adds the partition to the transaction (KIP-890).
 const ADDS_PARTITION_VERSION: i16 = 5;

@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use coordination::coordinators::Marker;
+use coordination::transactions::by_topic;
 use coordinator::{Producer, TopicPartition};
 use protocol::ErrorCode;
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
@@ -17,8 +19,6 @@ use wire::{Context, Operation, Reply, Resource};
 
 use super::relay;
 use crate::broker::Broker;
-use crate::coordinators::Marker;
-use crate::transactions::by_topic;
 
 pub async fn handle(
     broker: Arc<Broker>,

@@ -7,10 +7,10 @@ use host::{Clock, Instant};
 use protocol::batch::{self, AppendError, AppendRules, Batch};
 use schemas::Schema;
 use schemas::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
+use settings::validation::{Part, Subject, Validation};
 
 use super::findings::Findings;
 use super::source::SchemaSource;
-use crate::settings::validation::{Part, Subject, Validation};
 
 const HEADERS: [&[u8]; 2] = [KEY_HEADER.as_bytes(), VALUE_HEADER.as_bytes()];
 /// The ids for which a pass remembers its look-up.

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::BrokerConfig;
-use broker::cluster::metadata_cache::MetadataCache;
 use host::Host;
+use replica::cluster::metadata_cache::MetadataCache;
 
 use super::{Plan, properties_of};
 use crate::NodeError;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::cluster::metadata_cache::MetadataCache;
 use controller::Controller;
 use gateway::{Bootstrap, NodeAccess};
 use host::Host;
 use protocol::config::Configs;
+use replica::cluster::metadata_cache::MetadataCache;
 use security::NodeSecurity;
 use wire::client::Connect;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use balancer::{Balancer, Broken, Condition, Config, LocalBroker};
 use broker::Broker;
-use broker::cluster::controller_link::ControllerLink;
-use broker::cluster::metadata_cache::MetadataCache;
-use broker::disks::log_dirs::LogDirs;
 use gateway::Links;
 use host::{Clock, Instant};
 use metadata::Image;
 use metadata::balancer::{CLIENT_ID, Step, StepOutcome};
 use protocol::messages::EnvelopeRequest;
+use replica::cluster::controller_link::ControllerLink;
+use replica::cluster::metadata_cache::MetadataCache;
+use replica::disks::log_dirs::LogDirs;
 use security::console;
 use wire::BoxFuture;
 

@@ -22,8 +22,8 @@ pub mod tiered_logs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::partition::{Partition, Role};
 use operations::BrokerServer;
+use replica::partition::{Partition, Role};
 
 use super::Cluster;
 

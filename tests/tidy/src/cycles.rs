@@ -1,4 +1,4 @@
-//! Rejects cycles between the top-level directories, and between the modules of the coordinators.
+//! Rejects cycles between the top-level directories, and between the modules of some crates.
 //!
 //! The second check compares the modules that have the same parent, each together with its submodules. A module may use the
 //! items that its parent defines, because the methods of one type are often spread over several files.
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::structure::{Crate, crates, dependencies};
 use super::{production_files, read, root, without_tests};
 
-const SOURCES: &str = "broker/coordinator/src/";
+const ACYCLIC: [&str; 3] = ["broker/coordinator/src/", "broker/mirrors/src/", "broker/zones/src/"];
 
 /// The names of a module or an item, from the root of the crate.
 type Path<'a> = Vec<&'a str>;
@@ -97,18 +97,22 @@ fn top_level_directories_have_no_cycle() {
 }
 
 #[test]
-fn modules_of_the_coordinators_have_no_cycle() {
+fn modules_of_coordinators_mirrors_and_zones_have_no_cycle() {
+    ACYCLIC.into_iter().for_each(assert_no_cycle);
+}
+
+fn assert_no_cycle(dir: &str) {
     let files = production_files();
     let mut sources = Vec::new();
     for file in &files {
-        let Some(name) = file.strip_prefix(SOURCES) else { continue };
+        let Some(name) = file.strip_prefix(dir) else { continue };
         let text = read(&root().join(file));
         let lines = without_tests(&text).into_iter().filter_map(|(_, line)| line.split("//").next());
         sources.push((name.trim_end_matches(".rs"), lines.collect::<Vec<_>>().join("\n")));
     }
-    assert!(sources.len() > 20, "{SOURCES} has moved");
+    assert!(sources.len() > 10, "{dir} has moved");
     let cyclic = cyclic_imports(&sources);
-    assert!(cyclic.is_empty(), "imports in {SOURCES} form a cycle; move the shared items down: {cyclic:#?}");
+    assert!(cyclic.is_empty(), "imports in {dir} form a cycle; move the shared items down: {cyclic:#?}");
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use super::{production_files, read, root, without_tests};
 
 const CALLS: [&str; 3] = ["remove_file(", "remove_dir_all(", "set_len("];
-const CRATES: [&str; 4] = ["storage/src/", "broker/operations/src/", "broker/src/", "node/src/"];
+const CRATES: [&str; 3] = ["storage/src/", "broker/", "node/src/"];
 
 /// The other calls that remove or shorten files: their number in a file, and why they delete no records.
 const OTHER_FILES: &[(&str, usize, &str)] = &[
-    ("broker/src/partition/relocation.rs", 1, "files that `deletion` has renamed"),
-    ("broker/src/replication/deleted_files.rs", 1, "files that `deletion` has renamed"),
+    ("broker/replica/src/partition/relocation.rs", 1, "files that `deletion` has renamed"),
+    ("broker/replica/src/replication/deleted_files.rs", 1, "files that `deletion` has renamed"),
     ("storage/src/append_times.rs", 1, "its own file"),
     ("storage/src/clean_shutdown.rs", 1, "its own file"),
     ("storage/src/cleaner.rs", 2, "unfinished output"),

@@ -11,6 +11,7 @@ mod cycles;
 mod deletions;
 mod libraries;
 mod log_targets;
+mod replica_words;
 mod string_errors;
 mod structure;
 mod words;
@@ -450,8 +451,8 @@ const NO_METRICS: &[&str] = &["kafka_exporter", "kafka_server_brokertopicmetrics
 
 #[test]
 fn pages_dashboards_and_alerts_name_metrics_that_exist() {
-    let mut names = read(&root().join("broker/src/metrics/names.rs"));
-    let modules = std::fs::read_dir(root().join("broker/src/metrics/names")).unwrap();
+    let mut names = read(&root().join("broker/metrics/src/names.rs"));
+    let modules = std::fs::read_dir(root().join("broker/metrics/src/names")).unwrap();
     names.extend(modules.map(|entry| read(&entry.unwrap().path())));
     names += &read(&root().join("services/delivery/src/service/metrics.rs"));
     names += &read(&root().join("services/balancer/src/metrics.rs"));

@@ -86,10 +86,23 @@ fn crates_depend_downwards_only() {
             }
         }
     }
-    let broker = ["broker", "broker/operations"]
-        .map(|dir| dependencies(&read(&root().join(dir).join("Cargo.toml"))))
-        .concat();
-    assert!(!broker.contains(&"controller".to_owned()), "only the wire joins broker and controller");
+    for one in crates.iter().filter(|one| one.dir.starts_with("broker")) {
+        let used = dependencies(&read(&root().join(&one.dir).join("Cargo.toml")));
+        assert!(!used.contains(&"controller".to_owned()), "only the wire joins {} and controller", one.name);
+    }
+}
+
+#[test]
+fn only_a_node_joins_the_broker_with_services() {
+    let crates = crates();
+    let is_within =
+        |name: &String, dir: &str| crates.iter().any(|it| it.name == *name && it.dir.starts_with(dir));
+    for (user, forbidden) in [("services/", "broker"), ("broker", "services/"), ("broker", "client/admin")] {
+        for one in crates.iter().filter(|one| one.dir.starts_with(user)) {
+            let used = dependencies(&read(&root().join(&one.dir).join("Cargo.toml")));
+            assert_eq!(used.iter().find(|name| is_within(name, forbidden)), None, "{}", one.name);
+        }
+    }
 }
 
 pub(super) fn dependencies(manifest: &str) -> Vec<String> {
@@ -173,7 +186,9 @@ fn modules_of_the_broker_use_what_the_architecture_lists() {
     let (mut unused, mut faults) = (allowed.clone(), Vec::new());
     for file in production_files() {
         let Some(path) =
-            ["broker/src/", "broker/operations/src/"].iter().find_map(|dir| file.strip_prefix(dir))
+            ["broker/src/", "broker/operations/src/", "broker/replica/src/", "broker/coordination/src/"]
+                .iter()
+                .find_map(|dir| file.strip_prefix(dir))
         else {
             continue;
         };

@@ -12,10 +12,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::Partition;
 use metadata::Image;
 use protocol::InternalTopic;
 use protocol::ids::Offset;
+use replica::partition::Partition;
 use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::restore::CLOCK_ERROR_MS;
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::{Partition, Role};
-use broker::settings::tiering::LogBackup;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::Image;
 use protocol::ids::{Offset, PartitionId};
+use replica::partition::{Partition, Role};
+use settings::tiering::LogBackup;
 use tiered::backup::SCHEMAS_TOPIC;
 
 use super::compacted_log::LogCopy;

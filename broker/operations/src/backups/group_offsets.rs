@@ -1,6 +1,6 @@
 //! Saves the committed offsets of one shard's groups, and the start offsets of its share groups.
 
-use broker::coordinators::response_of;
+use coordination::coordinators::response_of;
 use coordinator::{Fetch, GroupOperation, ShareOperation};
 use futures_util::future::try_join_all;
 use protocol::messages::list_groups_response::ListedGroup;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::{Partition, Role};
-use broker::settings::tiering::LogBackup;
 use bucket::Condition;
 use futures_util::{FutureExt, StreamExt, stream};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::ids::{Offset, PartitionId};
+use replica::partition::{Partition, Role};
+use settings::tiering::LogBackup;
 use tiered::backup::{BackupKeys, Coverage, Progress, read_for_update};
 use tiered::{Document, RemoteError};
 

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::replication::local_logs::LocalLogs;
 use metadata::{ConfigResource, Image, ResourceType};
 use protocol::CLEANUP_POLICY;
+use replica::cluster::controller_link::ControllerLink;
+use replica::replication::local_logs::LocalLogs;
 use tiered::backup::SCHEMAS_TOPIC;
 
 use super::{MEMORY_MAX, PAUSE_MIN};

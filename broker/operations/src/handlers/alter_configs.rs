@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::settings::cordoned_dirs;
 use metadata::Image;
 use metadata::configs::{ConfigResource, ResourceType};
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use protocol::{Decoder, ErrorCode, Str};
+use settings::cordoned_dirs;
 use wire::{Body, Context, Reply};
 
 use crate::handlers::forwarding::{self, Forwarded, LocalPart};

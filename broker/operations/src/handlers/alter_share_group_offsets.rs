@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_coordinator::{GroupError, accepted, protection};
+use coordination::group_coordinator::{GroupError, accepted, protection};
 use coordinator::{ShareOperation, ShareStateChange, StartOffsets, check_group_id};
 use metadata::Topics;
 use protocol::ErrorCode;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::coordinators::response_of;
+use coordination::coordinators::response_of;
 use coordinator::{GroupOperation, check_group_id};
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};

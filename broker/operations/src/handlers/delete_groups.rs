@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use broker::coordinators::PendingResponse;
-use broker::group_coordinator::GroupError;
-use broker::group_coordinator::protection::check_deletion;
+use coordination::coordinators::PendingResponse;
+use coordination::group_coordinator::GroupError;
+use coordination::group_coordinator::protection::check_deletion;
 use coordinator::GroupOperation;
 use host::Instant;
 use metadata::Image;

@@ -10,11 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use broker::cluster::topic_view;
-use broker::errors::Coded;
 use broker::handlers::relay;
-use broker::partition::{Partition, Role};
-use broker::replication::deleted_files;
 use futures_util::{StreamExt, stream};
 use host::Instant;
 use metadata::Image;
@@ -23,6 +19,10 @@ use protocol::ids::{Offset, PartitionId};
 use protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use protocol::{ErrorCode, Str, bounds};
+use replica::cluster::topic_view;
+use replica::errors::Coded;
+use replica::partition::{Partition, Role};
+use replica::replication::deleted_files;
 use wire::{Context, Operation, Reply, Resource};
 
 /// The deletion of a segment waits for two syncs.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_coordinator::{GroupError, accepted};
+use coordination::group_coordinator::{GroupError, accepted};
 use coordinator::{ShareOperation, check_group_id};
 use protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as ResponseTopic;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};

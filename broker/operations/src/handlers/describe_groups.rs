@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::coordinators::response_of;
+use coordination::coordinators::response_of;
 use coordinator::GroupOperation;
 use protocol::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;

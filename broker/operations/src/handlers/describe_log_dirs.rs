@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::disks::log_dirs::Dir;
-use broker::mirrors::local_copy;
-use broker::partition::{Partition, Role};
-use broker::settings::cordoned_dirs::absolute;
+use mirrors::local_copy;
 use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LogDirGrowth,
 };
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use protocol::{ErrorCode, Str};
+use replica::disks::log_dirs::Dir;
+use replica::partition::{Partition, Role};
+use settings::cordoned_dirs::absolute;
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::maintenance::log_dir_moves::Arrival;

@@ -7,7 +7,6 @@ mod stored_batches;
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker::errors::Coded;
 use metadata::{Image, topic_name};
 use protocol::ErrorCode;
 use protocol::Str;
@@ -16,6 +15,7 @@ use protocol::messages::describe_producers_response::{
     DamagedRange, PartitionResponse, ProducerState, TopicResponse,
 };
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use replica::errors::Coded;
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::server::BrokerServer;

@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::cluster::topic_view;
 use metadata::{Image, NO_LEADER, Topic, topic_name};
 use protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use protocol::{ErrorCode, Str};
+use replica::cluster::topic_view;
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
 pub async fn handle(

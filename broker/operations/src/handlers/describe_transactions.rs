@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::coordinators::response_of;
+use coordination::coordinators::response_of;
 use coordinator::TransactionOperation;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use broker::cluster::controller_link::ForwardError;
-use broker::cluster::envelope::envelope;
 use bytes::Bytes;
 use metadata::Image;
 use protocol::header::decode_response_header;
 use protocol::{Decoder, Encoder, ErrorCode, Message, Request, bounds};
+use replica::cluster::controller_link::ForwardError;
+use replica::cluster::envelope::envelope;
 use wire::{Api, Body, Context, Reply};
 
 /// The API-specific parts of forwarding.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::settings::cordoned_dirs;
 use metadata::Image;
 use metadata::configs::{ConfigResource, ResourceType};
 use metadata::deliveries::{Delivery, PREVIOUS_VERSION};
@@ -11,6 +10,7 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use protocol::{Decoder, ErrorCode, Str};
+use settings::cordoned_dirs;
 use wire::{Body, Context, Reply};
 
 use crate::handlers::forwarding::{self, Forwarded, LocalPart};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_lag::{self, Verdict};
+use coordination::group_lag::{self, Verdict};
 use coordinator::GroupOperation;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 use protocol::messages::{ListGroupsRequest, ListGroupsResponse};

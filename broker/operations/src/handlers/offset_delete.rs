@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::coordinators::response_of;
-use broker::group_coordinator::protection;
+use coordination::coordinators::response_of;
+use coordination::group_coordinator::protection;
 use coordinator::{GroupOperation, TopicPartition, check_group_id};
 use protocol::ErrorCode;
 use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;

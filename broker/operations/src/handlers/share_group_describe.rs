@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_coordinator::{GroupError, accepted};
+use coordination::group_coordinator::{GroupError, accepted};
 use coordinator::{Refusal, ShareOperation, check_group_id};
 use protocol::messages::share_group_describe_response::DescribedGroup;
 use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use broker::Broker;
-use broker::share_partitions::Queue;
+use coordination::share_partitions::Queue;
 use coordinator::share_partition::{Delivery, RecordState};
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,

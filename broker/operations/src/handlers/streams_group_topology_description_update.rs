@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::group_coordinator::{GroupError, accepted};
+use coordination::group_coordinator::{GroupError, accepted};
 use coordinator::{StreamsDescription, StreamsOperation};
 use protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::replication::local_logs::LocalLogs;
 use futures_util::{StreamExt, stream};
 use host::Instant;
 use protocol::bounds;
 use protocol::ids::PartitionId;
+use replica::replication::local_logs::LocalLogs;
 use storage::CheckpointKind;
 
 /// The offset of each log in one kind of checkpoint file.

@@ -17,10 +17,10 @@ mod walk;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::Partition;
-use broker::partition::comparison::{Counterpart, Finding, Report, Requested};
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::Peers;
+use replica::partition::Partition;
+use replica::partition::comparison::{Counterpart, Finding, Report, Requested};
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::Peers;
 use tokio::sync::watch;
 use wire::client::ClientSecurity;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::disks::log_dirs::LogDirs;
 use host::{Clock, Fs, Host};
+use replica::disks::log_dirs::LogDirs;
 
 const FILE: &str = "expected-time";
 const WRITTEN_EVERY: Duration = Duration::from_secs(60);

@@ -12,18 +12,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use broker::disks::free_space::{FreeSpace, Writer};
-use broker::mirrors::Mirrors;
-use broker::partition::{Cleaned, CleaningPace, Partition};
-use broker::replication::deleted_files;
-use broker::replication::local_logs::LocalLogs;
-use broker::settings::topic_settings::TopicSettings;
 use futures_util::{StreamExt, future, stream};
 use host::{Instant, Mutex};
 use metadata::Image;
+use mirrors::Mirrors;
 use protocol::InternalTopic;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
+use replica::disks::free_space::{FreeSpace, Writer};
+use replica::partition::{Cleaned, CleaningPace, Partition};
+use replica::replication::deleted_files;
+use replica::replication::local_logs::LocalLogs;
+use settings::topic_settings::TopicSettings;
 use storage::{CheckpointKind, Cleanable, CleaningStats};
 use tracing::Instrument;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use broker::replication::local_logs::LocalLogs;
+use replica::replication::local_logs::LocalLogs;
 
 /// Runs until the broker stops.
 pub(crate) async fn run(logs: &LocalLogs) {

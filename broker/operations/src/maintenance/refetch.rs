@@ -9,11 +9,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::partition::Partition;
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::{CopyError, Peers};
 use metadata::Image;
+use replica::cluster::controller_link::ControllerLink;
+use replica::partition::Partition;
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::{CopyError, Peers};
 
 /// Shorter than the pause of `Partition::begin_restoring`.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +67,7 @@ pub(super) async fn withdraw(
     let registered =
         |image: &Image| image.topics.partition(partition.id.topic_id, partition.id.partition).cloned();
     let before = registered(&logs.metadata.current())?;
-    broker::replication::isr_changes::request_withdrawal(link, partition, &before).await;
+    replica::replication::isr_changes::request_withdrawal(link, partition, &before).await;
     let has_new_epoch =
         |image: &Arc<Image>| registered(image).is_none_or(|it| it.leader_epoch > before.leader_epoch);
     let clock = logs.host.clock();

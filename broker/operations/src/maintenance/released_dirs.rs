@@ -9,10 +9,10 @@
 
 use std::sync::Arc;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::disks::log_dirs::{self, Dir};
-use broker::replication::local_logs::LocalLogs;
 use protocol::{Uuid, bounds};
+use replica::cluster::controller_link::ControllerLink;
+use replica::disks::log_dirs::{self, Dir};
+use replica::replication::local_logs::LocalLogs;
 
 use crate::maintenance::log_dir_moves::LogDirMoves;
 

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::disks::free_space::Writer;
-use broker::partition::{Partition, PatchError, Role};
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::{CopyError, Peers};
 use futures_util::future::join_all;
 use host::Backoff;
+use replica::cluster::controller_link::ControllerLink;
+use replica::disks::free_space::Writer;
+use replica::partition::{Partition, PatchError, Role};
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::{CopyError, Peers};
 use storage::{Damage, Patch};
 use tracing::Instrument;
 use wire::client::ClientSecurity;

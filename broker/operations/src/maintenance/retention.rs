@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use broker::replication::deleted_files;
-use broker::replication::local_logs::LocalLogs;
+use replica::replication::deleted_files;
+use replica::replication::local_logs::LocalLogs;
 
 /// An operator who deletes records or shortens a retention is waiting for the space.
 const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(5);

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::partition::comparison::Counterpart;
-use broker::partition::{CHECK_STEP_BYTES, Partition, Role, Suspect};
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::Peers;
 use futures_util::future::{join_all, join3};
 use host::Backoff;
 use metadata::Image;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
+use replica::partition::comparison::Counterpart;
+use replica::partition::{CHECK_STEP_BYTES, Partition, Role, Suspect};
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::Peers;
 use storage::{CheckPoint, Depth};
 use wire::client::ClientSecurity;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::disks::free_space::Room;
-use broker::disks::log_dirs::Dir;
-use broker::replication::local_logs::LocalLogs;
 use metadata::deliveries::Delivery;
 use protocol::bounds;
+use replica::disks::free_space::Room;
+use replica::disks::log_dirs::Dir;
+use replica::replication::local_logs::LocalLogs;
 
 /// Checks all log dirs until shutdown. Low space triggers retention immediately.
 pub(crate) async fn run(logs: &LocalLogs) {

@@ -19,13 +19,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::disks::free_space::Room;
-use broker::disks::log_dirs::Dir;
-use broker::replication::local_logs::LocalLogs;
-use broker::settings::volume_grower::{GrowthRequest, VolumeGrower};
 use futures_util::future::join_all;
 use host::{Instant, Mutex};
 use protocol::config::Value;
+use replica::disks::free_space::Room;
+use replica::disks::log_dirs::Dir;
+use replica::replication::local_logs::LocalLogs;
+use settings::volume_grower::{GrowthRequest, VolumeGrower};
 
 use crate::maintenance::space_check::room_of;
 pub(crate) use policy::{FillRate, GrowthDecision, GrowthPolicy, GrowthReason, Volume, decide};

@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use broker::partition::Partition;
-use broker::replication::local_logs::LocalLogs;
 use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use protocol::bounds;
+use replica::partition::Partition;
+use replica::replication::local_logs::LocalLogs;
 use storage::CheckpointKind;
 
 /// Runs until the broker stops.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::replication::local_logs::LocalLogs;
+use replica::replication::local_logs::LocalLogs;
 
 const INTERVAL: Duration = Duration::from_secs(300);
 

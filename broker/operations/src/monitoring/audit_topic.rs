@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-use broker::cluster::auto_creation;
-use broker::cluster::controller_link::ControllerLink;
-use broker::cluster::metadata_cache::MetadataCache;
-use broker::settings::config::BrokerConfig;
 use host::{Host, WarningLimiter};
 use metadata::Endpoint;
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::messages::CreateTopicsRequest;
 use protocol::{ErrorCode, Records, Str, bounds};
+use replica::cluster::auto_creation;
+use replica::cluster::controller_link::ControllerLink;
+use replica::cluster::metadata_cache::MetadataCache;
 use security::NumberedLine;
+use settings::config::BrokerConfig;
 use wire::client::{ClientSecurity, Cluster, ClusterOptions, NodeOptions};
 
 const RETRY_WAIT: Duration = Duration::from_secs(5);

@@ -20,22 +20,22 @@ mod volumes;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use broker::clients::fetch_sessions::FetchSessions;
-use broker::clients::lifecycle::Lifecycle;
-use broker::group_lag::GroupLag;
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::telemetry::Telemetry;
-use broker::metrics::{Metrics, MetricsText, names, topics};
-use broker::mirrors::Mirrors;
-use broker::replication::local_logs::LocalLogs;
-use broker::share_partitions::SharePartitions;
+use coordination::group_lag::GroupLag;
+use coordination::share_partitions::SharePartitions;
 use host::Host;
 use metadata::{Endpoint, QuorumStatus};
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::telemetry::Telemetry;
+use metrics::{Metrics, MetricsText, names, topics};
 use prometheus::Registry;
+use replica::fetch_sessions::FetchSessions;
+use replica::lifecycle::Lifecycle;
+use replica::replication::local_logs::LocalLogs;
 use security::NodeCertificates;
 
 use crate::maintenance::log_cleaner::LogCleaner;
 use crate::maintenance::storage_autoscaling::StorageAutoscaling;
+use ::mirrors::Mirrors;
 
 /// The components of a node that the metrics and probes report on.
 #[derive(Clone, Default)]

@@ -9,13 +9,13 @@ mod sampler;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::replication::local_logs::LocalLogs;
 use futures_util::future::join;
 use host::Mutex;
 use protocol::history::{Measure, Scope};
 use protocol::messages::describe_cluster_request::SeriesQuery;
 use protocol::messages::describe_cluster_response::{Problem, Series};
+use replica::cluster::controller_link::ControllerLink;
+use replica::replication::local_logs::LocalLogs;
 use security::NodeCertificates;
 
 use super::collect::BrokerSources;

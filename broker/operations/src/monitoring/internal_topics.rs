@@ -3,12 +3,12 @@
 //! An earlier release may have created it as an ordinary topic. Its data is safe, because `TopicSettings` disables
 //! retention for internal topics, but the log grows until `weir topic repair` is run.
 
-use broker::cluster::metadata_cache::MetadataCache;
-use broker::settings::config::BrokerConfig;
 use host::Clock;
 use metadata::Image;
 use metadata::config_layers::TopicConfigs;
 use protocol::{CLEANUP_POLICY, InternalTopic, bounds};
+use replica::cluster::metadata_cache::MetadataCache;
+use settings::config::BrokerConfig;
 
 /// Warns once about each misconfigured internal topic that this broker leads. Runs until the broker stops.
 pub(crate) async fn watch(clock: &Clock, config: &BrokerConfig, metadata: &MetadataCache) {

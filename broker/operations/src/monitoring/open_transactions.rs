@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names;
-use broker::partition::{Partition, Role};
-use broker::replication::local_logs::LocalLogs;
-use broker::transactions::hanging::late_age;
+use coordination::transactions::hanging::late_age;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names;
 use protocol::ids::{Offset, PartitionId};
+use replica::partition::{Partition, Role};
+use replica::replication::local_logs::LocalLogs;
 use storage::OpenTransaction;
 
 /// The default `transaction.timeout.ms` of producers.

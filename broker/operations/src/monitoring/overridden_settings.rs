@@ -13,9 +13,6 @@
 
 use std::sync::Arc;
 
-use broker::cluster::metadata_cache::MetadataCache;
-use broker::disks::log_dirs::LogDirs;
-use broker::settings::config::BrokerConfig;
 use host::{Clock, Fs, Host};
 use metadata::Image;
 use metadata::config_layers::{definition_of, names_of};
@@ -23,6 +20,9 @@ use metadata::configs::ConfigResource;
 use metadata::deliveries::is_secret;
 use protocol::bounds;
 use protocol::config::{Configs, Definition};
+use replica::cluster::metadata_cache::MetadataCache;
+use replica::disks::log_dirs::LogDirs;
+use settings::config::BrokerConfig;
 
 const FILE: &str = "dynamic-settings";
 const ALL_BROKERS: &str = "default";

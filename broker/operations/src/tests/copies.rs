@@ -1,12 +1,12 @@
 //! Tests which writes the leader of a mirrored topic accepts.
 
 use ::metadata::Record;
-use broker::mirrors::local_copy::{self, MirrorError, MirroredRecords};
-use broker::partition::waiters::Isolation;
-use broker::partition::{LeaderError, ReadError, ReadRequest};
-use broker::settings::write_policy::CopyEnd;
+use mirrors::local_copy::{self, MirrorError, MirroredRecords};
 use protocol::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
 use protocol::messages::ConfigRecord;
+use replica::partition::waiters::Isolation;
+use replica::partition::{LeaderError, ReadError, ReadRequest};
+use settings::write_policy::CopyEnd;
 
 use super::*;
 

@@ -201,7 +201,7 @@ fn acks_all_waits_for_the_isr_until_the_request_times_out() {
         let mut request = fetch_request("two", 1);
         request.replica_id = 2;
         assert_eq!(records(&rig.fetch(&request).await), [(1, "b".to_owned())], "a follower reads to the end");
-        assert_eq!(waiting.wait().await, broker::partition::waiters::Commit::Reached);
+        assert_eq!(waiting.wait().await, replica::partition::waiters::Commit::Reached);
         assert_eq!(records(&rig.fetch(&fetch_request("two", 0)).await), [(0, "a".to_owned())]);
         request.replica_id = 7;
         assert_eq!(code(rig.fetch(&request).await.error_code), ErrorCode::NotLeaderOrFollower, "no replica");

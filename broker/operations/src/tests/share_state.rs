@@ -1,10 +1,10 @@
 //! Tests the share coordinator on the runtime: group commit, loading, pruning and metrics.
 
-use broker::partition::Partition;
 use coordinator::share_state::{ShareKey, ShareState, StateBatch};
 use futures_util::future::try_join_all;
 use protocol::InternalTopic;
 use protocol::ids::Offset;
+use replica::partition::Partition;
 
 use super::metrics::value;
 use super::restarting::two_lives;

@@ -8,13 +8,13 @@ mod partitions;
 mod sessions;
 
 use ::metadata::{ConfigResource, Record};
-use broker::partition::Partition;
 use coordinator::share_partition::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use coordinator::share_state::ShareKey;
 use protocol::messages::{
     ConfigRecord, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request,
     share_fetch_request,
 };
+use replica::partition::Partition;
 
 use super::metrics::value;
 use super::transactions::elect;

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use ::metadata::Record;
-use broker::errors::Coded;
-use broker::partition::{AppendRequest, Partition, Replicated};
 use protocol::batch::end_transaction_batch;
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -17,6 +15,8 @@ use protocol::messages::{
     TxnOffsetCommitRequest,
 };
 use protocol::{Decoder, Message};
+use replica::errors::Coded;
+use replica::partition::{AppendRequest, Partition, Replicated};
 use storage::Origin;
 
 use super::copies::{copy, open_transaction};

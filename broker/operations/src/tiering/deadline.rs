@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use broker::settings::topic_settings::TopicSettings;
+use settings::topic_settings::TopicSettings;
 
 use super::round::{Round, RoundError};
 

@@ -24,10 +24,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replication::isr_changes::raise_leader_epoch;
-use broker::settings::tiering::Tiering;
 use host::Instant;
 use protocol::ids::Offset;
+use replica::replication::isr_changes::raise_leader_epoch;
+use settings::tiering::Tiering;
 use tiered::{Document, LocalView, Manifest, ManifestWriter, RemoteError};
 
 use super::round::{Next, Round, RoundError};

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replication::local_logs::LocalLogs;
 use host::Instant;
 use metadata::{ConfigResource, Image, ResourceType};
+use replica::replication::local_logs::LocalLogs;
 use tiered::RemoteError;
 use tokio::sync::Mutex;
 

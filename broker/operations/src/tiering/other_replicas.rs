@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use broker::partition::Partition;
-use broker::replication::local_logs::LocalLogs;
-use broker::replication::peers::CopyError;
-use broker::replication::peers::Peers;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use protocol::batch::{Batch, batches};
+use replica::partition::Partition;
+use replica::replication::local_logs::LocalLogs;
+use replica::replication::peers::CopyError;
+use replica::replication::peers::Peers;
 use tiered::{RemoteError, RemoteSegment, Run, Sources};
 
 pub(crate) struct OtherReplicas<'a> {

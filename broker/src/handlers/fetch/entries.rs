@@ -9,11 +9,11 @@ use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
+use replica::partition::waiters::Isolation;
+use replica::partition::{Fetched, Partition, ReadRequest, Role};
+use zones::steering;
 
 use super::{Availability, Fetch, PartitionResult};
-use crate::clients::steering;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Partition, ReadRequest, Role};
 
 /// The first version with which a consumer can choose a follower (KIP-392).
 const FOLLOWER_READS_FROM: i16 = 11;

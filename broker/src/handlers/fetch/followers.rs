@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use protocol::ids::Offset;
+use replica::fetch_sessions::PartitionRequest;
+use replica::partition::{FollowerFetch, Partition};
 
 use super::Fetch;
-use crate::clients::fetch_sessions::PartitionRequest;
-use crate::partition::{FollowerFetch, Partition};
 
 impl Fetch {
     /// Whether the follower's broker epoch was replaced by a newer registration (KIP-903).

@@ -4,6 +4,7 @@
 
 use futures_util::future::OptionFuture;
 use host::Instant;
+use metrics::Held;
 use protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::oneshot;
 use wire::Reply;
@@ -11,7 +12,6 @@ use wire::Reply;
 use super::Fetch;
 use super::response::refused_all;
 use super::session::name_of;
-use crate::metrics::Held;
 
 impl Fetch {
     pub(super) fn respond_in_turn(

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use protocol::Records;
+use replica::fetch_sessions::PartitionRequest;
+use replica::partition::Partition;
+use replica::partition::read_set::{Entry, ReadSet};
 use security::{ClientQuotas, Rate};
 
 use super::Fetch;
-use crate::clients::fetch_sessions::PartitionRequest;
-use crate::clients::zones;
 use crate::handlers::consumer_quotas;
-use crate::partition::Partition;
-use crate::partition::read_set::{Entry, ReadSet};
 
 impl Fetch {
     /// The size limit that the quotas of a consumer set for its response.

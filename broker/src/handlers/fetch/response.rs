@@ -8,15 +8,15 @@ use protocol::messages::fetch_response::{
 };
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str};
+use replica::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use replica::partition::read_set::ReadSet;
+use replica::partition::waiters::Isolation;
+use replica::partition::{Fetched, Offsets, Partition, ReadRequest};
+use replica::replication::append_marks;
+use zones::steering;
 
 use super::{Fetch, PartitionResult};
-use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
-use crate::clients::steering;
 use crate::handlers::standby::hides_epochs;
-use crate::partition::read_set::ReadSet;
-use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Offsets, Partition, ReadRequest};
-use crate::replication::append_marks;
 
 /// The first version whose responses name the current leader (KIP-951). The field itself is older.
 const CURRENT_LEADER_FROM: i16 = 16;

@@ -3,9 +3,8 @@
 use metadata::Image;
 use protocol::messages::FetchRequest;
 use protocol::{Str, Uuid};
+use replica::fetch_sessions::{PartitionRequest, ReadTerms, SessionRequest, TopicRef};
 use wire::Context;
-
-use crate::clients::fetch_sessions::{PartitionRequest, ReadTerms, SessionRequest, TopicRef};
 
 pub(super) fn name_of(image: &Image, id: Uuid) -> Option<Str> {
     image.topics.by_id(id).map(|topic| topic.name.clone())

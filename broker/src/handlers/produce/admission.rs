@@ -16,17 +16,16 @@ use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::{ErrorCode, Str};
+use replica::disks::free_space::PendingWrite;
+use replica::partition::{AppendRequest, Partition};
+use settings::topic_settings::TopicSettings;
+use settings::write_policy::WriteConditions;
 use wire::{Context, Operation, Resource};
 
 use super::response::{explained, invalid, refused};
 use super::verification::{Refusal, Target};
 use super::{NAMES_TOPICS_BY_ID_FROM, Produce, is_transactional, records};
 use crate::broker::Broker;
-use crate::clients::zones;
-use crate::disks::free_space::PendingWrite;
-use crate::partition::{AppendRequest, Partition};
-use crate::settings::topic_settings::TopicSettings;
-use crate::settings::write_policy::WriteConditions;
 
 /// The valid values: all in-sync replicas (-1), none (0), the leader (1).
 const ACKS: std::ops::RangeInclusive<i16> = -1..=1;
@@ -70,7 +69,7 @@ impl Produce<'_> {
         }
         let topic = found?;
         // Only coordinators write to internal topics.
-        if crate::cluster::topic_view::is_internal(&topic.name) {
+        if replica::cluster::topic_view::is_internal(&topic.name) {
             return Err(ErrorCode::InvalidTopicException);
         }
         let id = PartitionId { topic_id: topic.id, partition: index };

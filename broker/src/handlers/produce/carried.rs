@@ -11,17 +11,16 @@ use protocol::messages::envelope_response::AppendResult;
 use protocol::messages::fetch_response::BatchReference;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use replica::cluster::topic_view::is_internal;
+use replica::partition::{AppendError, AppendRequest, Holders, Partition, RequiredFlush};
+use settings::write_policy::WriteConditions;
 use wire::{Context, Reply};
+use zones::parcels::{Appender, after_failure, fails_later_batches, failure};
 
 use super::append;
 use super::response::{accepted, explained, failed};
 use super::verification::{Target, verify_batches};
 use crate::broker::Broker;
-use crate::clients::zones;
-use crate::cluster::topic_view::is_internal;
-use crate::parcels::{Appender, after_failure, fails_later_batches, failure};
-use crate::partition::{AppendError, AppendRequest, Holders, Partition, RequiredFlush};
-use crate::settings::write_policy::WriteConditions;
 
 /// Serves the calls of this broker to itself.
 pub fn appender(broker: &Arc<Broker>) -> Appender {

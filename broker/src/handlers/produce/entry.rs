@@ -11,15 +11,15 @@ use protocol::messages::envelope_response::AppendResult;
 use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::{ErrorCode, Str};
+use replica::partition::waiters::Commit;
+use replica::partition::{AppendRequest, CommitWait, Partition, Role};
+use settings::topic_settings::TopicSettings;
+use zones::parcels::{Parcels, Submission, Transaction, Transport, failure};
+use zones::steering;
 
 use super::Produce;
 use super::verification::{Target, Verifier};
 use super::waiting::LaterAppend;
-use crate::clients::steering;
-use crate::parcels::{Parcels, Submission, Transaction, Transport, failure};
-use crate::partition::waiters::Commit;
-use crate::partition::{AppendRequest, CommitWait, Partition, Role};
-use crate::settings::topic_settings::TopicSettings;
 
 impl Produce<'_> {
     #[inline]

@@ -6,11 +6,11 @@ use futures_util::future::join_all;
 use host::Task;
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::PartitionProduceResponse;
+use replica::partition::{AppendError, RequiredFlush};
 
 use super::ResponseIndex;
 use super::response::failed;
 use crate::broker::Broker;
-use crate::partition::{AppendError, RequiredFlush};
 
 pub(super) const FLUSH_ENDED: &str = "the flush of a produce request has no result";
 

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use mirrors::SourceProducer;
 use protocol::ErrorCode;
 use protocol::messages::produce_request::PartitionProduceData;
+use replica::partition::{AppendRequest, Partition};
+use settings::topic_settings::TopicSettings;
+use settings::write_policy::CopyEnd;
 
 use super::admission::admit_to_log;
 use super::verification::Refusal;
 use super::waiting::LaterAppend;
 use super::{Produce, is_transactional, records};
-use crate::mirrors::SourceProducer;
-use crate::partition::{AppendRequest, Partition};
-use crate::settings::topic_settings::TopicSettings;
-use crate::settings::write_policy::CopyEnd;
 
 impl Produce<'_> {
     /// None if the batch stays in this cluster.

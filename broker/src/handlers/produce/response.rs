@@ -10,14 +10,14 @@ use protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use protocol::{ErrorCode, Str};
+use replica::errors::Coded;
+use replica::partition::{AppendError, Partition};
+use settings::write_policy::WriteRefusal;
 use wire::{Context, Reply};
+use zones::steering;
 
 use super::verification::Refusal;
 use crate::broker::Broker;
-use crate::clients::steering;
-use crate::errors::Coded;
-use crate::partition::{AppendError, Partition};
-use crate::settings::write_policy::WriteRefusal;
 
 pub(super) fn topic_response(
     topic: &TopicProduceData,

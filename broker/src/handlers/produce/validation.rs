@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::batch::{AppendError, AppendRules, Batch, validate_for_append};
 use protocol::{ErrorCode, Str};
+use replica::partition::Partition;
+use settings::validation::Validation;
 
 use super::Produce;
 use super::verification::Refusal;
-use crate::partition::Partition;
-use crate::settings::validation::Validation;
 use crate::validation::{Produced, ValidationError, is_recompressed};
 
 const RECOMPRESSION_BUSY: &str = "the broker is too busy to recompress the batch: retry, or use the topic's compression.type in the producer";

@@ -13,12 +13,12 @@ use coordinator::Producer;
 use protocol::batch::BatchHeader;
 use protocol::messages::ProduceRequest;
 use protocol::{ErrorCode, Str};
+use replica::errors::Coded;
+use replica::partition::{AppendError, Partition};
 use storage::Origin;
 
 use super::{Produce, records};
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::partition::{AppendError, Partition};
 
 /// The first version whose producers know TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE_FROM: i16 = 11;

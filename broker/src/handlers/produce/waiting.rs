@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metrics::Held;
 use protocol::ErrorCode;
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::PartitionProduceResponse;
+use replica::errors::Coded;
+use replica::partition::waiters::Commit;
+use replica::partition::{CommitWait, Partition, RequiredFlush};
+use settings::topic_settings::TopicSettings;
 use wire::{BoxFuture, Reply};
 
 use super::flushes::{FLUSH_ENDED, start_flushes, wait_for_flushes};
 use super::response::reply_to_acks_0;
 use super::{Produce, ResponseIndex};
 use crate::broker::Broker;
-use crate::errors::Coded;
-use crate::metrics::Held;
-use crate::partition::waiters::Commit;
-use crate::partition::{CommitWait, Partition, RequiredFlush};
-use crate::settings::topic_settings::TopicSettings;
 
 /// The response for a batch that is appended after its request has left the ordered part, and its local commit.
 pub(super) type LaterAppend = BoxFuture<'static, (PartitionProduceResponse, CommitWait)>;

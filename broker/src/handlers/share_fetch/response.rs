@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coordination::share_partitions::{Delivered, Source};
 use coordinator::share_partition::Acquired;
 use protocol::ids::PartitionId;
 use protocol::messages::ShareFetchResponse;
@@ -12,10 +13,8 @@ use protocol::messages::share_fetch_response::{
 use protocol::{ErrorCode, Records};
 
 use super::Partitions;
-use crate::clients::zones;
 use crate::handlers::consumer_quotas;
 use crate::handlers::share_request::{Leaders, Outcome, ShareRequest, by_topic, explained};
-use crate::share_partitions::{Delivered, Source};
 
 pub(super) fn build(
     share: &ShareRequest,

@@ -12,9 +12,9 @@ use protocol::messages::AlterPartitionRequest;
 use protocol::messages::alter_partition_request::TopicData;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::Context;
+use zones::steering::leader_for;
 
 use crate::broker::Broker;
-use crate::clients::steering::leader_for;
 use crate::handlers::share_request::Outcome;
 
 const WAIT_MAX: Duration = Duration::from_secs(2);

@@ -231,7 +231,7 @@ impl Chaos {
         let unloaded = self.wait(RECOVERY_MAX, |chaos| {
             let replicas =
                 chaos.cluster.live_brokers().into_values().flat_map(|broker| broker.replicas.all());
-            let is_loaded = |replica: &Arc<broker::partition::Partition>| {
+            let is_loaded = |replica: &Arc<replica::partition::Partition>| {
                 *replica.topic == *name
                     && !replica.awaits_manifest()
                     && replica.offsets().high_watermark.0

@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use broker::partition::{Partition, Role};
 use bucket::Operation;
 use bucket::sim::{Faults, Outage, Step};
+use replica::partition::{Partition, Role};
 
 use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
 use crate::sim::connections::Endpoints;

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::partition::Partition;
 use bytes::{Bytes, BytesMut};
 use protocol::InternalTopic;
 use protocol::batch::{Batch, batches};
 use protocol::ids::{Offset, PartitionId};
+use replica::partition::Partition;
 
 use super::super::transactions::consumer::is_abort_marker;
 use super::super::{Cluster, life};

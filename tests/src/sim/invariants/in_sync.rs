@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::partition::{Partition, Role};
 use metadata::Image;
 use operations::BrokerServer;
 use protocol::ids::PartitionId;
+use replica::partition::{Partition, Role};
 
 use super::super::Cluster;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use broker::metrics::ParcelMetrics;
 use bucket::sim::Faults;
 use futures_util::future::join_all;
 use host::Task;
 use host::sim::Node;
+use metrics::ParcelMetrics;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::{Str, Uuid};

@@ -7,7 +7,6 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker::partition::Partition;
 use host::Fs;
 use host::sim::CrashKind;
 use protocol::batch::{BatchBuilder, BatchOptions};
@@ -15,6 +14,7 @@ use protocol::ids::PartitionId;
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::{ErrorCode, Records, Uuid};
+use replica::partition::Partition;
 use tests::sim::client::{produce_request, produced};
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
 use tests::sim::invariants::tiered_logs;

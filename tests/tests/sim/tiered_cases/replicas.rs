@@ -1,7 +1,7 @@
 //! Replicas of tiered partitions move, fail and return.
 
-use broker::mirrors::local_copy;
 use bucket::sim::Outage;
+use mirrors::local_copy;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
 use protocol::ids::ProducerId;

@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::disks::log_dirs::Dir;
-use broker::partition::{Partition, Role};
-use broker::replication::replicas::Adoption;
-use broker::replication::{deleted_files, isr_changes};
 use host::Fs;
 use metadata::Image;
 use protocol::ids::PartitionId;
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use protocol::{ErrorCode, Str, Uuid};
+use replica::disks::log_dirs::Dir;
+use replica::partition::{Partition, Role};
+use replica::replication::replicas::Adoption;
+use replica::replication::{deleted_files, isr_changes};
 use storage::{Authority, LogDir};
 use tokio::sync::oneshot;
 

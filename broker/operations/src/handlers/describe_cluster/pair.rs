@@ -1,6 +1,5 @@
 //! The calls about a pair of clusters.
 
-use broker::mirrors::{change_pair, freeze_copies};
 use bytes::Bytes;
 use futures_util::future::join;
 use metadata::Image;
@@ -8,6 +7,7 @@ use metadata::features::WEIR_VERSION;
 use metadata::pair::Phase;
 use metadata::pair::calls::{self, Call, Failure, Reply, Report, Step};
 use metadata::pair::objects::calls::ObjectCall;
+use mirrors::{change_pair, freeze_copies};
 use wire::{Context, Operation, Resource};
 
 use crate::server::BrokerServer;

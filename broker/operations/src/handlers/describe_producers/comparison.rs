@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker::Broker;
-use broker::partition::Partition;
-use broker::partition::comparison::{Counterpart, Finding, Sum, Summary};
 use bytes::Bytes;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
 use protocol::stored_batches::{DIGEST, LIST_RECORDS};
+use replica::partition::Partition;
+use replica::partition::comparison::{Counterpart, Finding, Sum, Summary};
 
 use crate::maintenance::comparison::{self, DIGEST_BYTES_MAX};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
-use broker::partition::{Partition, Role};
-use broker::replication::peers::Peers;
 use protocol::ErrorCode;
 use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::stored_batches::{DAMAGED, DISCARDED};
+use replica::partition::{Partition, Role};
+use replica::replication::peers::Peers;
 use tiered::batch_actions::{DISCARD_LOST_FORCED, FIND_LOST};
 use tiered::{FlawKind, RemoteError, missing_in};
 

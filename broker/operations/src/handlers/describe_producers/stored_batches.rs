@@ -5,8 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::comparison::Counterpart;
-use broker::partition::{CHECK_STEP_BYTES, Partition};
 use protocol::ids::PartitionId;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse, TopicResponse};
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
@@ -15,6 +13,8 @@ use protocol::stored_batches::{
     LIST_RECORDS, REPAIRED, VERIFY,
 };
 use protocol::{ErrorCode, Uuid};
+use replica::partition::comparison::Counterpart;
+use replica::partition::{CHECK_STEP_BYTES, Partition};
 use storage::{CheckPoint, Damage, Depth};
 use tiered::batch_actions::{DISCARD_LOST, DISCARD_LOST_FORCED, FIND_LOST};
 use wire::{Context, Operation, Resource};

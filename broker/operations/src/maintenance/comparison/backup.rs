@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::Role;
+use replica::partition::Role;
 use tiered::backup::Generation;
 use tiered::{Flaw, FlawKind, PartitionKeys, RemoteLog, RemoteStore, Scope};
 

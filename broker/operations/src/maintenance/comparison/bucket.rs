@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::partition::Role;
-use broker::partition::comparison::Finding;
 use protocol::batch::batches;
 use protocol::stored_batches::{DAMAGED, DIFFERENT, REPAIRED};
+use replica::partition::Role;
+use replica::partition::comparison::Finding;
 use tiered::{Flaw, FlawKind, Manifest, RemoteError, RemoteLog, RemoteSegment};
 
 use super::{Comparison, Purpose, Stop};

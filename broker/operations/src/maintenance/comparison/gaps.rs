@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use broker::partition::comparison::Finding;
-use broker::partition::{CHECK_STEP_BYTES, PatchError};
 use protocol::stored_batches::{DAMAGED, REPAIRED};
+use replica::partition::comparison::Finding;
+use replica::partition::{CHECK_STEP_BYTES, PatchError};
 use storage::{CheckPoint, Depth};
 
 use super::{Comparison, Stop};

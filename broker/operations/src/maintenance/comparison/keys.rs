@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::partition::comparison::{RecordKind, RecordSum};
+use replica::partition::comparison::{RecordKind, RecordSum};
 
 /// About 12 MB.
 const KEYS_MAX: usize = 1 << 18;

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use broker::partition::comparison::{RecordKind, RecordSum};
 use protocol::CollectMap;
 use protocol::stored_batches::REPAIRED;
+use replica::partition::comparison::{RecordKind, RecordSum};
 
 use super::gaps::finding;
 use super::{Comparison, Stop};

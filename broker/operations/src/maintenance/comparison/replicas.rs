@@ -9,8 +9,8 @@
 
 use std::ops::Range;
 
-use broker::partition::comparison::Finding;
 use protocol::stored_batches::{DIFFERENT, MISSING, REPAIRED};
+use replica::partition::comparison::Finding;
 
 use super::gaps::{finding, overlap};
 use super::keys::{Lacked, LackedKeys};

@@ -9,13 +9,13 @@
 
 use std::ops::Range;
 
-use broker::partition::comparison::{BatchSum, RecordKind, RecordSum, Sum, Summary};
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::stored_batches::{DIGEST, LIST_BATCHES, LIST_RECORDS};
+use replica::partition::comparison::{BatchSum, RecordKind, RecordSum, Sum, Summary};
 
 use super::keys::LackedKeys;
 use super::moves::{self, Moves};
@@ -27,7 +27,7 @@ const RANGES_MAX: usize = 64;
 #[derive(Debug, thiserror::Error)]
 enum SummaryError {
     #[error(transparent)]
-    Peer(#[from] broker::replication::peers::PeerError),
+    Peer(#[from] replica::replication::peers::PeerError),
     #[error("{0}")]
     Refused(String),
     #[error("its response is empty")]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names;
-use broker::metrics::telemetry::{Client, Family, Telemetry};
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names;
+use metrics::telemetry::{Client, Family, Telemetry};
 
 /// The clients that pushed series of a family.
 type Members<'a> = Vec<(&'a Arc<Client>, &'a Family)>;

@@ -3,8 +3,8 @@
 //! kafka_exporter runs once per cluster. To keep sums correct, only one broker reports each value: the leader of a
 //! topic's first partition reports the topic, and the first live broker reports the broker count.
 
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names;
 
 use super::BrokerSources;
 

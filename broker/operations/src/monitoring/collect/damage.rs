@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker::metrics::{MetricsText, names};
+use metrics::{MetricsText, names};
 
 use super::BrokerSources;
 

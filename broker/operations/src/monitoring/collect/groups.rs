@@ -1,9 +1,9 @@
 //! Offset and lag metrics of the groups that this broker coordinates, from `group_lag`.
 
-use broker::group_lag::{GroupLags, Lags, PartitionLag, total_lag};
-use broker::metrics::MetricsText;
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names::{self, Name};
+use coordination::group_lag::{GroupLags, Lags, PartitionLag, total_lag};
+use metrics::MetricsText;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names::{self, Name};
 
 use super::BrokerSources;
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use broker::metrics::exposition::Pages;
-use broker::metrics::names;
-use broker::mirrors::CopyProgress;
-use broker::mirrors::local_copy;
-use broker::partition::Partition;
 use host::Instant;
 use metadata::pair::Pair;
+use metrics::exposition::Pages;
+use metrics::names;
+use mirrors::CopyProgress;
+use mirrors::local_copy;
 use protocol::Str;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
+use replica::partition::Partition;
 
 use super::BrokerSources;
 

@@ -2,9 +2,9 @@
 //!
 //! As in MSK, time values are the time that a group needs to catch up, or +Inf if it never will.
 
-use broker::group_lag::{GroupLags, PartitionLag, total_lag};
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names;
+use coordination::group_lag::{GroupLags, PartitionLag, total_lag};
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names;
 
 use super::BrokerSources;
 use super::groups::drain_seconds;

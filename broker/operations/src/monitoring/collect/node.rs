@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker::clients::listeners;
-use broker::cluster::controller_link::retention_pause::PauseReason;
-use broker::metrics::{MetricsText, names};
 use host::Host;
+use metrics::{MetricsText, names};
+use replica::cluster::controller_link::retention_pause::PauseReason;
 use security::{NodeCertificate, NodeCertificates};
 use wire::ServerHandle;
 

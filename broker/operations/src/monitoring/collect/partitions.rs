@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use broker::metrics::MetricsText;
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names::{self, Name};
-use broker::partition::{Measure, Partition, Role};
+use metrics::MetricsText;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names::{self, Name};
 use protocol::Str;
+use replica::partition::{Measure, Partition, Role};
 
 use super::BrokerSources;
 

@@ -1,8 +1,8 @@
 //! Kafka's controller metrics: the state of the quorum and of the cluster metadata.
 
-use broker::metrics::exposition::Pages;
-use broker::metrics::{MetricsText, names};
 use metadata::{Image, QuorumStatus};
+use metrics::exposition::Pages;
+use metrics::{MetricsText, names};
 
 /// Counts over all partitions of an image.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Metrics of the share sessions and share-partitions on this broker.
 
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names::{self, Name};
-use broker::share_partitions::{Queue, SharePartitions};
+use coordination::share_partitions::{Queue, SharePartitions};
 use coordinator::share_partition::SharePartition;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names::{self, Name};
 
 type Selector = fn(&Queue, &SharePartition) -> i64;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use broker::metrics::exposition::{Pages, ReaderGone};
-use broker::metrics::names::{self, Name};
-use broker::metrics::{MetricsText, remote};
-use broker::partition::{RemoteStatus, Role};
 use bucket::Operation;
+use metrics::exposition::{Pages, ReaderGone};
+use metrics::names::{self, Name};
+use metrics::{MetricsText, remote};
 use protocol::Str;
+use replica::partition::{RemoteStatus, Role};
 use tiered::RemoteStore;
 
 use super::BrokerSources;

@@ -1,7 +1,7 @@
 //! Volume metrics of log dirs: free space, time until full, and resizes.
 
-use broker::metrics::MetricsText;
-use broker::metrics::names::{self, Name};
+use metrics::MetricsText;
+use metrics::names::{self, Name};
 
 use super::BrokerSources;
 use crate::maintenance::storage_autoscaling::VolumeState;

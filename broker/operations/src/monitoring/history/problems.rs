@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::cluster::controller_link::ControllerLink;
-use broker::group_lag::{Lags, Verdict};
-use broker::replication::follower_checks::is_deserted;
-use broker::replication::local_logs::LocalLogs;
+use coordination::group_lag::{Lags, Verdict};
 use host::Instant;
 use metadata::config_layers::TopicConfigs;
 use metadata::{Image, Partition};
@@ -14,6 +11,9 @@ use protocol::Str;
 use protocol::config::Value;
 use protocol::history::{ProblemKind, Scope};
 use protocol::messages::describe_cluster_response::Problem;
+use replica::cluster::controller_link::ControllerLink;
+use replica::replication::follower_checks::is_deserted;
+use replica::replication::local_logs::LocalLogs;
 use security::NodeCertificates;
 
 use crate::monitoring::collect::BrokerSources;

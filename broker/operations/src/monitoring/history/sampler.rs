@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use broker::group_lag::Lags;
-use broker::partition::Role;
+use coordination::group_lag::Lags;
 use host::Instant;
 use protocol::Str;
 use protocol::history::Measure;
+use replica::partition::Role;
 
 use super::rings::Sample;
 use crate::monitoring::collect::BrokerSources;

@@ -11,9 +11,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::settings::tiering::LogBackup;
 use host::Instant;
 use protocol::ids::Offset;
+use settings::tiering::LogBackup;
 use storage::{ClosedSegment, LogEnd};
 use tiered::{BundleOptions, Bundling, LocalView, Manifest, RemoteError};
 

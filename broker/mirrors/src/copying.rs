@@ -1,0 +1,137 @@
+//! The state that the tasks of one mirror share on one broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::Instant;
+use host::Mutex;
+use metadata::Mirror;
+use metadata::pair::objects::calls::Content;
+use protocol::{Str, bounds};
+use replica::partition::Partition;
+use replica::replication::replication_quotas::Throttle;
+use tokio::sync::Notify;
+use wire::client::{Cluster, NodeOptions};
+
+use super::MirrorContext;
+use super::group_progress::{Arrivals, GroupOffsets};
+use super::source::{cluster, node_options};
+use super::status::MirrorStatus;
+use crate::error::SyncError;
+
+/// The number of seconds over which the rate is averaged.
+const RATE_WINDOWS: usize = 5;
+
+/// A copy that this broker leads, and the leader epoch.
+pub(super) type LedCopy = (Arc<Partition>, i32);
+
+/// State shared by the tasks of a mirror.
+pub(super) struct Copying {
+    pub(super) context: Arc<MirrorContext>,
+    pub(super) mirror: Mirror,
+    pub(super) source: Cluster,
+    pub(super) node_options: NodeOptions,
+    pub(super) status: Arc<MirrorStatus>,
+    pub(super) groups: GroupOffsets,
+    pub(super) arrivals: Arrivals,
+    /// Set in a pair.
+    pub(super) standby: Option<Standby>,
+    throttle: Throttle,
+    /// Signals that the cached metadata of the source is outdated.
+    pub(super) is_stale: Notify,
+}
+
+/// The span of all tasks of a mirror.
+pub(super) fn span(name: &str) -> tracing::Span {
+    logging::debug_span!(parent: None, "mirror", mirror = name)
+}
+
+impl Copying {
+    pub(super) fn new(
+        context: Arc<MirrorContext>,
+        mirror: Mirror,
+        status: Arc<MirrorStatus>,
+    ) -> Result<Copying, SyncError> {
+        let node_options = node_options(&context, &mirror)?;
+        let source = cluster(&context.host, &mirror, node_options.clone());
+        let throttle = Throttle::new(context.host.clock(), Duration::from_secs(1), RATE_WINDOWS);
+        let standby = context.metadata.applied().configs.pair_of(&mirror.name).map(|_| Standby::new());
+        let copying = Copying {
+            context,
+            mirror,
+            source,
+            node_options,
+            status,
+            groups: GroupOffsets::default(),
+            arrivals: Arrivals::default(),
+            standby,
+            throttle,
+            is_stale: Notify::new(),
+        };
+        copying.count(0);
+        Ok(copying)
+    }
+
+    /// Counts copied bytes against this broker's share of the cluster-wide limit.
+    pub(super) fn count(&self, bytes: u64) {
+        if let Some(limit) = self.mirror.bytes_per_second_max {
+            let share = self.context.client_quotas.shares.rate(&self.account(), limit as f64, bytes as f64);
+            self.throttle.set_limit(share as u64);
+            self.throttle.record(bytes);
+        }
+    }
+
+    /// Whether the rate limit delays further fetches.
+    pub(super) fn is_throttled(&self) -> bool {
+        let is_throttled = self.throttle.is_exceeded();
+        if is_throttled {
+            self.context.client_quotas.shares.lacks(&self.account());
+            // This broker's share of the limit may have changed.
+            self.count(0);
+        }
+        is_throttled
+    }
+
+    fn account(&self) -> Str {
+        Str::from(format!("mirror {}", self.mirror.name))
+    }
+}
+
+/// The minimum and maximum backoff after consecutive failures.
+pub(super) fn waits() -> (Duration, Duration) {
+    (bounds::MIRROR_RETRY_WAIT_MIN, bounds::MIRROR_RETRY_WAIT_MAX)
+}
+
+/// The time of the next check of a diverged partition.
+pub(super) fn after_divergence(now: Instant) -> Instant {
+    now + bounds::MIRROR_DIVERGED_WAIT
+}
+
+/// The state of a standby on one broker. Each lock is held for a whole pass, so that no pass overwrites a later one.
+pub(super) struct Standby {
+    pub(super) objects: tokio::sync::Mutex<LastExport>,
+    pub(super) positions: tokio::sync::Mutex<()>,
+    /// Why no records may be fetched.
+    pub(super) source_obstacle: Mutex<Option<String>>,
+}
+
+impl Standby {
+    pub(super) fn new() -> Standby {
+        Standby {
+            objects: Default::default(),
+            positions: Default::default(),
+            source_obstacle: Mutex::new(Some("the primary was not reached yet".to_owned())),
+        }
+    }
+
+    pub(super) fn source_obstacle(&self) -> Option<String> {
+        self.source_obstacle.lock().clone()
+    }
+}
+
+/// The primary sends its objects only if they have changed.
+#[derive(Default)]
+pub(super) struct LastExport {
+    pub(super) digest: Option<u64>,
+    pub(super) content: Content,
+}

@@ -1,0 +1,183 @@
+//! Sends consumer Fetch requests to a source broker, in the newest version that it supports.
+
+use std::collections::BTreeMap;
+
+use host::Instant;
+use protocol::ids::{Offset, PartitionId};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ApiKey, CollectMap, ErrorCode, Str, Uuid, bounds};
+use replica::fetch_sessions::INITIAL_EPOCH;
+use replica::replication::replica_fetchers::FollowedPartition;
+use replica::replication::replica_fetchers::session::{FetchSession, FetchState};
+use wire::client::{CallError, ClusterError, Node};
+
+use super::source::to_message;
+use crate::local_copy::MirrorPosition;
+
+/// The first Fetch version with the last fetched epoch and the diverging epoch (KIP-595).
+const DIVERGENCE_FROM: i16 = 12;
+/// From this version on topics have ids and no names (KIP-516).
+const TOPIC_IDS_FROM: i16 = 13;
+
+/// The connection to a source broker, and its fetch session.
+pub(super) struct SourceLink {
+    pub(super) node: Node,
+    pub(super) session: FetchSession,
+    /// The source name and id of each requested topic, by local topic id. Needed to list forgotten topics.
+    names: BTreeMap<Uuid, (Str, Uuid)>,
+}
+
+impl SourceLink {
+    pub(super) fn new(node: Node) -> SourceLink {
+        SourceLink { node, session: FetchSession::default(), names: BTreeMap::new() }
+    }
+}
+
+/// A copy in a request.
+#[derive(Clone)]
+pub(super) struct FetchItem {
+    pub(super) followed: FollowedPartition,
+    pub(super) position: MirrorPosition,
+    /// The local log end offset. After a gap, the fetch position is greater.
+    pub(super) log_end: Offset,
+    /// The topic id at the source; zero if it has none.
+    pub(super) source_id: Uuid,
+    /// The response describes the source at this time or later.
+    pub(super) requested_at: Instant,
+}
+
+impl FetchItem {
+    pub(super) fn id(&self) -> PartitionId {
+        self.followed.partition.id
+    }
+
+    /// The key that identifies this partition in a response of the given version.
+    fn called(&self, version: i16) -> (Uuid, Str, i32) {
+        let index = self.id().partition;
+        match version >= TOPIC_IDS_FROM {
+            true => (self.source_id, Str::default(), index),
+            false => (Uuid::ZERO, self.followed.partition.topic.clone(), index),
+        }
+    }
+}
+
+/// Why a fetch returned no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoResponse {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("the source returned {0}")]
+    Refused(ErrorCode),
+    /// The next full fetch creates a new session.
+    #[error("the source has lost the session: {0}")]
+    SessionLost(ErrorCode),
+}
+
+impl NoResponse {
+    pub(super) fn into_message(self) -> String {
+        match self {
+            NoResponse::Call(error) => to_message(&ClusterError::Call(error)),
+            error => error.to_string(),
+        }
+    }
+}
+
+/// Fetches the given partitions, which are sorted by id.
+///
+/// Cancellation is safe: the next request starts a new session.
+pub(super) async fn fetch(
+    line: &mut SourceLink,
+    items: &[FetchItem],
+) -> Result<Vec<(FetchItem, PartitionData)>, NoResponse> {
+    let connection = line.node.session().await?;
+    let version = connection.version(ApiKey::Fetch)?;
+    let wanted = items.iter().map(|one| {
+        // After a gap, the epoch of the last record does not apply to the fetch offset.
+        let is_joined = one.position.offset == one.log_end;
+        let last_epoch = if version >= DIVERGENCE_FROM && is_joined { one.position.last_epoch } else { -1 };
+        let offset = one.position.offset.0;
+        (one.id(), FetchState { leader_epoch: -1, offset, last_epoch, log_start: -1, awaits_commits: false })
+    });
+    let wanted: Vec<_> = wanted.collect();
+    let saying = line.session.next(&wanted);
+    let session_epoch = saying.session_epoch;
+    for one in items {
+        line.names.insert(one.id().topic_id, (one.followed.partition.topic.clone(), one.source_id));
+    }
+    let mut topics: Vec<FetchTopic> = Vec::new();
+    for place in saying.named {
+        let (one, (id, wanted)) = (&items[place], wanted[place]);
+        let partition = FetchPartition {
+            partition: id.partition,
+            fetch_offset: wanted.offset,
+            last_fetched_epoch: wanted.last_epoch,
+            partition_max_bytes: bounds::MIRROR_PARTITION_FETCH_BYTES_MAX,
+            ..Default::default()
+        };
+        let topic = &one.followed.partition.topic;
+        match topics.last_mut().filter(|last| last.topic == *topic) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(FetchTopic {
+                topic: topic.clone(),
+                topic_id: one.source_id,
+                partitions: vec![partition],
+                ..Default::default()
+            }),
+        }
+    }
+    let forgotten = saying.forgotten.into_iter().filter_map(|(id, partitions)| {
+        let (topic, topic_id) = line.names.get(&id)?;
+        Some(ForgottenTopic { topic: topic.clone(), topic_id: *topic_id, partitions, ..Default::default() })
+    });
+    let request = FetchRequest {
+        max_wait_ms: bounds::MIRROR_FETCH_WAIT.as_millis() as i32,
+        min_bytes: 1,
+        max_bytes: bounds::MIRROR_FETCH_BYTES_MAX,
+        session_id: saying.session_id,
+        session_epoch,
+        topics,
+        forgotten_topics_data: forgotten.collect(),
+        ..Default::default()
+    };
+    let response =
+        connection.call_within(bounds::MIRROR_FETCH_WAIT + bounds::CLIENT_REQUEST_TIMEOUT, &request).await?;
+    line.session.record_response(session_epoch, &response, is_full(&response));
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => Ok(match_responses(items, version, response)),
+        error @ (ErrorCode::FetchSessionIdNotFound
+        | ErrorCode::InvalidFetchSessionEpoch
+        | ErrorCode::FetchSessionTopicIdError)
+            if session_epoch != INITIAL_EPOCH =>
+        {
+            Err(NoResponse::SessionLost(error))
+        }
+        error => Err(NoResponse::Refused(error)),
+    }
+}
+
+/// Whether the response is so large that the source may have omitted records of other partitions.
+fn is_full(response: &FetchResponse) -> bool {
+    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
+    bytes >= u64::from(bounds::MIRROR_FETCH_BYTES_MAX.unsigned_abs()) / 2
+}
+
+fn match_responses(
+    items: &[FetchItem],
+    version: i16,
+    response: FetchResponse,
+) -> Vec<(FetchItem, PartitionData)> {
+    let by_name: BTreeMap<_, &FetchItem> = items.iter().map(|one| (one.called(version), one)).collect_map();
+    let mut found = Vec::new();
+    for topic in response.responses {
+        for data in topic.partitions {
+            // Ignore partitions that were not requested.
+            if let Some(one) = by_name.get(&(topic.topic_id, topic.topic.clone(), data.partition_index)) {
+                found.push((FetchItem::clone(one), data));
+            }
+        }
+    }
+    found
+}

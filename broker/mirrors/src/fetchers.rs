@@ -1,0 +1,423 @@
+//! Assigns mirrored partitions to source brokers and runs the fetcher tasks.
+//!
+//! ```text
+//!   due copies ──► Fetch (long poll) ──► responses ──► append, or see `divergence.rs` ──► repeat
+//! ```
+//!
+//! A partition belongs to at most one fetcher, under its local leader epoch. The disk job that appends a response
+//! rejects it if that epoch has changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use metadata::configs::ResourceType;
+use metadata::mirrors::TOPIC_SOURCE_ID;
+use metadata::{ConfigResource, Image};
+use protocol::ids::{Offset, PartitionId};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::{ErrorCode, Uuid, batch, bounds};
+use replica::partition::Partition;
+use replica::replication::isr_changes::raise_leader_epoch;
+use replica::replication::replica_fetchers::Fetcher;
+use tracing::Instrument;
+use wire::client::{Node, Target, View};
+
+use super::OwnedTask;
+use super::copying::{self, Copying, LedCopy, Standby};
+use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
+use super::fetch::{self, FetchItem, NoResponse, SourceLink};
+use super::log_start::LogStarts;
+use super::source::{is_denied, to_message};
+use super::status::CopyState;
+use crate::local_copy::{self, MirrorError, MirroredRecords};
+
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// The fetchers of a mirror, by source broker id.
+#[derive(Default)]
+pub(super) struct Fetchers {
+    running: BTreeMap<i32, (Arc<Fetcher>, OwnedTask)>,
+    assigned: BTreeMap<PartitionId, i32>,
+}
+
+impl Fetchers {
+    /// Updates the fetchers with the copies that this broker leads and their leaders at the source.
+    pub(super) fn follow(&mut self, copying: &Arc<Copying>, image: &Image, led: &[LedCopy]) {
+        let view = copying.source.view();
+        let mut wanted = BTreeMap::new();
+        let is_fetched = |(partition, _): &&LedCopy| {
+            local_copy::ending(partition).is_some_and(|(end, is_complete)| !is_complete && !end.is_return())
+        };
+        let obstacle = copying.standby.as_ref().and_then(Standby::source_obstacle).map(CopyState::Waiting);
+        for (partition, _) in led.iter().filter(is_fetched) {
+            match obstacle.clone().map_or_else(|| source_leader(&view, image, partition), Err) {
+                Ok(leader) => {
+                    wanted.insert(partition.id, leader);
+                }
+                Err(state) => {
+                    copying.status.set(partition.id, state);
+                }
+            }
+        }
+        for (id, former) in &self.assigned {
+            if wanted.get(id) != Some(former)
+                && let Some((fetcher, _)) = self.running.get(former)
+            {
+                fetcher.remove(*id);
+            }
+        }
+        for (partition, epoch) in led {
+            let Some(leader) = wanted.get(&partition.id) else { continue };
+            let (fetcher, _) = self.running.entry(*leader).or_insert_with(|| {
+                let fetcher = Arc::new(Fetcher::default());
+                let span = logging::debug_span!("mirror_fetcher", source_leader = *leader);
+                let run = run(Arc::clone(copying), Arc::clone(&fetcher), *leader).instrument(span);
+                (fetcher, OwnedTask(copying.context.host.spawn("mirror fetcher", run)))
+            });
+            fetcher.add(Arc::clone(partition), *epoch);
+        }
+        self.running.retain(|_, (fetcher, _)| !fetcher.is_empty());
+        self.assigned = wanted;
+        let led: BTreeSet<PartitionId> = led.iter().map(|(partition, _)| partition.id).collect();
+        copying.status.retain(|id| led.contains(&id));
+    }
+}
+
+/// The leader of a copy's source partition.
+fn source_leader(view: &View, image: &Image, partition: &Partition) -> Result<i32, CopyState> {
+    let waiting = |why: &str| Err(CopyState::Waiting(why.to_owned()));
+    let Some(topic) = view.topics.get(&partition.topic) else {
+        return match view.brokers.is_empty() {
+            true => waiting("the source was not reached yet"),
+            false => waiting("the source has no topic of this name, or this user may not describe it"),
+        };
+    };
+    let recorded = image.configs.value(&ConfigResource::topic(&partition.topic), TOPIC_SOURCE_ID);
+    let recorded = recorded.and_then(|id| id.parse::<Uuid>().ok()).filter(|id| !id.is_zero());
+    // A source before Kafka 2.8 has no ids.
+    if let Some(recorded) = recorded
+        && !topic.id.is_zero()
+        && recorded != topic.id
+    {
+        return Err(CopyState::Diverged(format!(
+            "the topic was deleted and recreated at the source (id {recorded}, now {}): delete the \
+             copy so that the mirror recreates it",
+            topic.id
+        )));
+    }
+    match topic.partitions.get(&partition.id.partition) {
+        Some(found) if found.leader >= 0 => Ok(found.leader),
+        Some(_) => waiting("it has no leader at the source"),
+        None => waiting("the source has no such partition; `weir topic alter --partitions` adds it there"),
+    }
+}
+
+/// Runs until it is aborted. Cancellation is safe: each append or truncation is one indivisible disk job.
+async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
+    let clock = copying.context.host.clock();
+    let mut line: Option<SourceLink> = None;
+    // Where copies resume after a gap. An entry applies while the log ends before it.
+    let mut skips: BTreeMap<PartitionId, Offset> = BTreeMap::new();
+    let mut starts = LogStarts::default();
+    loop {
+        let now = clock.now();
+        let due = ready(&copying, &fetcher, &skips);
+        if due.is_empty() {
+            let changed = fetcher.changed.notified();
+            match fetcher.next_due(now) {
+                Some(next) => drop(clock.timeout_at(next, changed).await),
+                None => changed.await,
+            }
+            continue;
+        }
+        if copying.is_throttled() {
+            clock.sleep(bounds::REPLICATION_THROTTLE_WAIT).await;
+            continue;
+        }
+        let Some(line) = connect(&copying, leader, &mut line) else {
+            copying.is_stale.notify_one();
+            clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
+            continue;
+        };
+        match fetch::fetch(line, &due).await {
+            // This task is about to be aborted, but `weir mirror pause` may already have returned.
+            Ok(_) if is_paused(&copying) => {
+                line.session.restart();
+                clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
+            }
+            Ok(responses) => {
+                note_responses(&copying, &due, &responses, &mut starts);
+                let work =
+                    responses.into_iter().map(|(item, data)| take_over(&copying, &fetcher, item, data));
+                let done = join_all(work).await;
+                if done.iter().any(|(_, is_done)| !is_done) {
+                    line.session.restart();
+                }
+                skips.extend(done.into_iter().filter_map(|(skip, _)| skip));
+                starts.follow(&copying, &due).await;
+            }
+            Err(NoResponse::SessionLost(_)) => {}
+            Err(error) => {
+                // The source omits unchanged partitions, so these copies would appear to wait forever.
+                line.session.restart();
+                let why = error.into_message();
+                for item in &due {
+                    copying.status.set(item.id(), CopyState::Waiting(why.clone()));
+                    fetcher.failed(&item.followed, clock.now(), copying::waits());
+                }
+                copying.is_stale.notify_one();
+            }
+        }
+    }
+}
+
+/// Whether the newest metadata pauses the mirror.
+fn is_paused(copying: &Copying) -> bool {
+    let resource = ConfigResource { kind: ResourceType::MIRROR, name: copying.mirror.name.clone() };
+    let image = copying.context.metadata.current();
+    image.configs.value(&resource, "paused").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Records the status of the partitions in the response, and of those that it omits.
+fn note_responses(
+    copying: &Copying,
+    due: &[FetchItem],
+    responses: &[(FetchItem, PartitionData)],
+    starts: &mut LogStarts,
+) {
+    let response: BTreeSet<PartitionId> = responses.iter().map(|(item, _)| item.id()).collect();
+    let now = copying.context.host.clock().now();
+    due.iter().filter(|item| !response.contains(&item.id())).for_each(|item| {
+        copying.status.unchanged(item.id(), item.requested_at, now);
+    });
+    for (item, data) in responses.iter().filter(|(_, data)| data.error_code == ErrorCode::None.code()) {
+        starts.note(&item.followed.partition, Offset(data.log_start_offset), now);
+    }
+}
+
+/// The connection to a source broker, replaced if its address changed. Not shared, because responses are ordered.
+fn connect<'a>(
+    copying: &Copying,
+    leader: i32,
+    line: &'a mut Option<SourceLink>,
+) -> Option<&'a mut SourceLink> {
+    let view = copying.source.view();
+    let address = view.brokers.get(&leader)?;
+    if line.as_ref().is_none_or(|line| line.node.name() != address) {
+        let node = Node::new(&copying.context.host, Target::address(address), copying.node_options.clone());
+        *line = Some(SourceLink::new(node));
+    }
+    line.as_mut()
+}
+
+/// The copies that are due, with their fetch positions.
+fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Offset>) -> Vec<FetchItem> {
+    let (view, now) = (copying.source.view(), copying.context.host.clock().now());
+    let mut ready = Vec::new();
+    for followed in fetcher.due(now) {
+        let partition = &followed.partition;
+        if let Some(why) = copying.context.log_dirs.write_refusal(&partition.place().log_dir) {
+            copying.status.set(partition.id, CopyState::Waiting(why));
+            fetcher.waits(&followed, now + bounds::MIRROR_RETRY_WAIT_MAX);
+            continue;
+        }
+        if partition.awaits_followers() || partition.awaits_manifest() {
+            fetcher.waits(&followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
+            continue;
+        }
+        let Some(mut position) = local_copy::position(partition, followed.leader_epoch) else {
+            // The role or the leader epoch changed. The metadata update decides whether fetching resumes.
+            fetcher.gives_up(&followed);
+            continue;
+        };
+        let log_end = position.offset;
+        position.offset = skips.get(&partition.id).copied().unwrap_or(log_end).max(log_end);
+        let source_id = view.topics.get(&partition.topic).map_or(Uuid::ZERO, |topic| topic.id);
+        ready.push(FetchItem { followed, position, log_end, source_id, requested_at: now });
+    }
+    ready
+}
+
+/// The offset at which a copy resumes after a gap.
+type Skip = Option<(PartitionId, Offset)>;
+
+/// Applies the source's response for one partition. Returns false if it was not applied.
+async fn take_over(
+    copying: &Copying,
+    fetcher: &Fetcher,
+    item: FetchItem,
+    data: PartitionData,
+) -> (Skip, bool) {
+    let (followed, partition) = (&item.followed, &item.followed.partition);
+    let now = copying.context.host.clock().now();
+    let done = match ErrorCode::from_code(data.error_code) {
+        ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
+            let response = (data.diverging_epoch.epoch, Offset(data.diverging_epoch.end_offset));
+            match local_copy::find_divergence(partition, followed.leader_epoch, response).await {
+                Ok(end) => {
+                    mend(copying, &item, Divergence::Cut { end, here: item.log_end }, Offset::ZERO).await
+                }
+                Err(error) => Err(error.into()),
+            }
+        }
+        ErrorCode::None => match is_outdated(copying, &item, &data).await {
+            Some(true) => {
+                let (here, start) = (item.log_end, Offset(data.log_start_offset.max(0)));
+                mend(copying, &item, Divergence::Outdated { here }, start).await
+            }
+            Some(false) => append(copying, &item, data).await.map(|()| None),
+            None => Err(NotCopied::UnknownPause),
+        },
+        ErrorCode::OffsetOutOfRange => out_of_range(copying, &item).await,
+        error => Err(NotCopied::Refused(error)),
+    };
+    match done {
+        Ok(skip) => {
+            fetcher.succeeded(followed);
+            if skip.is_some() {
+                // Back off, because realigning may take several steps and each is logged.
+                fetcher.waits(followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
+            }
+            return (skip, true);
+        }
+        // The response belongs to an earlier role or leader epoch.
+        Err(NotCopied::Local(MirrorError::Stale | MirrorError::Disk(_))) => {}
+        Err(NotCopied::Local(MirrorError::EpochBehind { newest })) => {
+            raise_leader_epoch(&copying.context.link, partition, newest).await;
+            fetcher.waits(followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
+        }
+        Err(NotCopied::Local(error)) if error.is_failure() => {
+            partition.log_failed(&copying.context.log_dirs, &error.to_string());
+            fetcher.gives_up(followed);
+        }
+        Err(NotCopied::Stopped(state)) => {
+            let why = state.obstacle().to_owned();
+            if copying.status.set(partition.id, state) {
+                let (mirror, topic, index) = (&copying.mirror.name, &partition.topic, partition.id.partition);
+                logging::warn!(%mirror, %topic, index, why, "mirror stopped copying a partition");
+            }
+            fetcher.waits(followed, copying::after_divergence(now));
+        }
+        Err(error) => {
+            if matches!(error, NotCopied::Refused(code) if !is_denied(code)) {
+                copying.is_stale.notify_one();
+            }
+            copying.status.set(partition.id, CopyState::Waiting(error.to_string()));
+            fetcher.failed(followed, now, copying::waits());
+        }
+    }
+    (None, false)
+}
+
+/// Why a copy made no progress.
+#[derive(Debug, thiserror::Error)]
+enum NotCopied {
+    #[error("the source returned {0}")]
+    Refused(ErrorCode),
+    #[error("{0}")]
+    NoResponse(String),
+    #[error(transparent)]
+    Local(#[from] MirrorError),
+    #[error("{}", .0.obstacle())]
+    Stopped(CopyState),
+    #[error(
+        "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
+    )]
+    UnknownPause,
+}
+
+async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Result<(), NotCopied> {
+    let (context, partition) = (&copying.context, &item.followed.partition);
+    let image = context.metadata.current();
+    let records = data.records.unwrap_or_default().to_bytes().expect("fetched records are in memory");
+    copying.count(records.len() as u64);
+    let bytes = records.len() as u64;
+    if !records.is_empty() {
+        // The defaults of the cluster may have changed.
+        partition.settings(&image, &context.config.server, context.config.node_id);
+        let mirrored = MirroredRecords {
+            leader_epoch: item.followed.leader_epoch,
+            log_end: item.log_end,
+            records,
+            now_ms: context.host.clock().latest_ms(),
+        };
+        local_copy::append(partition, mirrored).await?;
+    }
+    let (source_end, end) = (Offset(data.high_watermark), partition.offsets().log_end);
+    let came = (bytes, (end.0 - item.log_end.0).max(0));
+    copying.status.copied(
+        partition.id,
+        (source_end, end),
+        came,
+        item.requested_at,
+        context.host.clock().now(),
+    );
+    Ok(())
+}
+
+/// Whether a compacted copy was paused for so long that it may have missed tombstones. `None` if that is not known yet.
+async fn is_outdated(copying: &Copying, item: &FetchItem, data: &PartitionData) -> Option<bool> {
+    let (context, partition) = (&copying.context, &item.followed.partition);
+    let settings =
+        partition.settings(&context.metadata.current(), &context.config.server, context.config.node_id);
+    let offsets = partition.offsets();
+    let Some(records) =
+        data.records.as_ref().filter(|_| settings.compacted && offsets.log_start < offsets.log_end)
+    else {
+        return Some(false);
+    };
+    let records = records.clone().to_bytes().unwrap_or_default();
+    let headers: Vec<_> = batch::batches(records).map_while(Result::ok).map(|batch| batch.header).collect();
+    if headers.is_empty() || has_every_offset(headers, item.log_end, Offset(data.high_watermark)) {
+        return Some(false);
+    }
+    let (clock, progress) = (context.host.clock(), copying.status.progress(partition.id));
+    let paused_ms = match progress.and_then(|progress| progress.current) {
+        Some(at) => i64::try_from((clock.now() - at).as_millis()).unwrap_or(i64::MAX),
+        // This broker has not copied the partition since the mirror started.
+        None => {
+            let written_ms = local_copy::written_ms(partition).await?;
+            paused_ms_max(clock.bounds(), written_ms)?
+        }
+    };
+    Some(outlasts_tombstones(paused_ms, settings.delete_retention_ms))
+}
+
+/// Handles an out-of-range fetch offset by requesting the source's offsets.
+async fn out_of_range(copying: &Copying, item: &FetchItem) -> Result<Skip, NotCopied> {
+    let partition = &item.followed.partition;
+    let named = || [(partition.topic.clone(), partition.id.partition)];
+    let offset = async |timestamp: i64| {
+        let found = copying.source.offsets_for(named(), timestamp).await.into_values().next();
+        let found =
+            found.ok_or_else(|| NotCopied::NoResponse("the source returned no offsets".to_owned()))?;
+        found.map(Offset).map_err(|error| NotCopied::NoResponse(to_message(&error)))
+    };
+    let (start, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
+    mend(copying, item, Divergence::of(item.position, start, end), start).await
+}
+
+async fn mend(
+    copying: &Copying,
+    item: &FetchItem,
+    divergence: Divergence,
+    source_start: Offset,
+) -> Result<Skip, NotCopied> {
+    let (partition, epoch) = (&item.followed.partition, item.followed.leader_epoch);
+    let remedy = match copying.standby {
+        Some(_) => divergence.remedy_in_pair(source_start),
+        None => divergence.remedy(copying.mirror.on_divergence, source_start),
+    };
+    let remedy = remedy.map_err(NotCopied::Stopped)?;
+    let (topic, index) = (&partition.topic, partition.id.partition);
+    logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
+    match remedy {
+        Remedy::ResumeAt(_) => {}
+        Remedy::CutTo(end) => local_copy::cut(partition, epoch, end).await?,
+        Remedy::RestartAt(start) => local_copy::restart(partition, epoch, start).await?,
+        Remedy::CopyAgainFrom(start) => local_copy::copy_again(partition, epoch, start).await?,
+    }
+    Ok(Some((partition.id, remedy.skips_to())))
+}

@@ -1,0 +1,397 @@
+//! A mirror's owner: the one broker that creates the source's topics and synchronizes partition counts and configs.
+//!
+//! A copy is created with the mirror's name in its configuration, so no producer can write to it first. Deleting a
+//! topic at the source does not delete the copy.
+
+use std::collections::BTreeMap;
+
+use host::Instant;
+use metadata::mirrors::{OnDivergence, TOPIC_MIRROR, TOPIC_SOURCE_ID};
+use metadata::{ConfigResource, Image, Mirror, Topic, schema_validation};
+use protocol::config;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataResponse,
+};
+use protocol::{CLEANUP_POLICY, CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
+use replica::cluster::auto_creation;
+use tiered::backup::SCHEMAS_TOPIC;
+
+use super::copying::Copying;
+use super::validation::{TopicConfigs, ValidationFilter};
+use crate::error::SyncError;
+
+/// `ConfigResource.Type` of a topic, and `ConfigSource` of a topic-level override.
+pub(super) const TOPIC: i8 = 2;
+const SET_BY_TOPIC: i8 = 1;
+/// Kafka's `AlterConfigOp.OpType`.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+/// Settings that are specific to one cluster's brokers. Tiered storage settings are not copied either.
+const NOT_COPIED: &[&str] = &[
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+];
+/// The maximum number of topics in one DescribeConfigs request.
+const CONFIGS_PER_REQUEST_MAX: usize = 200;
+
+/// Topics that are not copied, and why.
+type Refused = BTreeMap<Str, String>;
+
+/// Keeps the local topics in sync with the source's topics.
+#[derive(Default)]
+pub(super) struct TopicSync {
+    configs_compared: Option<Instant>,
+    validation: ValidationFilter,
+}
+
+/// The local counterpart of a source topic.
+enum Counterpart<'a> {
+    Missing,
+    Copy(&'a Topic),
+    /// It was a copy until the cut-over.
+    Released,
+    Clash(String),
+}
+
+impl TopicSync {
+    /// Brings the local topics in line with the source's. Returns those that it cannot copy.
+    pub(super) async fn keep(
+        &mut self,
+        copying: &Copying,
+        image: &Image,
+        source: &MetadataResponse,
+    ) -> Result<Refused, SyncError> {
+        let (mut refused, mut missing, mut copies) = (Refused::new(), Vec::new(), Vec::new());
+        for topic in &source.topics {
+            let Some(name) = topic.name.as_ref().filter(|name| is_wanted(&copying.mirror, topic, name))
+            else {
+                continue;
+            };
+            match counterpart(&copying.mirror, image, name) {
+                Counterpart::Missing => missing.push((name, topic)),
+                Counterpart::Copy(own) => copies.push((topic, own)),
+                Counterpart::Released => {}
+                Counterpart::Clash(why) => drop(refused.insert(name.detached(), why)),
+            }
+        }
+        if copying.mirror.syncs_groups {
+            create_offsets_topic(copying, image, &mut refused).await?;
+        }
+        create(copying, image, &missing, &mut self.validation, &mut refused).await?;
+        extend(copying, &copies, &mut refused).await?;
+        if copying.mirror.on_divergence == OnDivergence::Restart {
+            delete_former(copying, image, &copies).await?;
+        }
+        let now = copying.context.host.clock().now();
+        let is_due = self.configs_compared.is_none_or(|at| now - at >= bounds::MIRROR_CONFIGS_INTERVAL);
+        if is_due && copying.mirror.syncs_configs {
+            self.configs_compared = Some(now);
+            compare_configs(copying, image, &copies, &mut self.validation, &mut refused).await?;
+        }
+        Ok(refused)
+    }
+}
+
+fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic, name: &Str) -> bool {
+    let is_there = topic.error_code == ErrorCode::None.code() && !topic.partitions.is_empty();
+    is_there && !topic.is_internal && mirror.has_topic(name)
+}
+
+fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> Counterpart<'a> {
+    let Some(own) = image.topics.by_name(name) else { return Counterpart::Missing };
+    let was_copy = || image.configs.value(&ConfigResource::topic(name), TOPIC_SOURCE_ID).is_some();
+    match Mirror::of_topic(image, name) {
+        Some(writer) if *writer == mirror.name => Counterpart::Copy(own),
+        Some(writer) => Counterpart::Clash(format!("mirror {writer} writes the topic of this name")),
+        None if was_copy() => Counterpart::Released,
+        None => Counterpart::Clash(
+            "a topic of this name already exists and is not a copy: delete it or add it to \
+             topics.exclude"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Creates the offsets topic, because group offsets are copied before the first group connects.
+pub(super) async fn create_offsets_topic(
+    copying: &Copying,
+    image: &Image,
+    refused: &mut Refused,
+) -> Result<(), SyncError> {
+    let name = Str::from_static(InternalTopic::ConsumerOffsets.name());
+    if image.topics.by_name(&name).is_some() {
+        return Ok(());
+    }
+    let topics = vec![auto_creation::shape(image, &copying.context.config.server, &name)];
+    for topic in request_topics(copying, topics).await?.topics {
+        let error = (topic.error_code, topic.error_message.as_ref());
+        note_refusal(refused, &topic.name, "cannot create __consumer_offsets", error);
+    }
+    Ok(())
+}
+
+async fn request_topics(
+    copying: &Copying,
+    topics: Vec<CreatableTopic>,
+) -> Result<CreateTopicsResponse, SyncError> {
+    let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
+    let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
+    copying.context.link.call_once(&request).await.map_err(SyncError::from)
+}
+
+/// Creates empty local topics for the missing copies.
+async fn create(
+    copying: &Copying,
+    image: &Image,
+    missing: &[(&Str, &MetadataResponseTopic)],
+    validation: &mut ValidationFilter,
+    refused: &mut Refused,
+) -> Result<(), SyncError> {
+    let mut rest = missing;
+    while !rest.is_empty() {
+        let (mut partitions, mut count) = (0, 0);
+        while count < rest.len().min(CONFIGS_PER_REQUEST_MAX)
+            && (count == 0
+                || partitions + rest[count].1.partitions.len() <= bounds::MIRROR_PARTITIONS_PER_REQUEST_MAX)
+        {
+            partitions += rest[count].1.partitions.len();
+            count += 1;
+        }
+        let (now, later) = rest.split_at(count);
+        rest = later;
+        let names: Vec<Str> = now.iter().map(|(name, _)| (*name).clone()).collect();
+        // Never create a topic without its configs: a compacted topic would lose records to retention.
+        let mut configs = if copying.mirror.syncs_configs {
+            configs_at_source(copying, &names, refused).await?
+        } else {
+            names.iter().map(|name| (name.clone(), required_configs(name))).collect()
+        };
+        configs.iter_mut().for_each(|(name, wanted)| validation.apply(image, name, wanted));
+        let copy = |(name, topic): &(&Str, &MetadataResponseTopic)| {
+            Some(copy_of(copying, topic, name, configs.get(*name)?))
+        };
+        let topics: Vec<_> = now.iter().filter_map(copy).collect();
+        if topics.is_empty() {
+            continue;
+        }
+        let response = request_topics(copying, topics).await?;
+        for topic in response.topics {
+            let error = (topic.error_code, topic.error_message.as_ref());
+            note_refusal(refused, &topic.name, "cannot create the topic in this cluster", error);
+        }
+    }
+    Ok(())
+}
+
+fn copy_of(
+    copying: &Copying,
+    topic: &MetadataResponseTopic,
+    name: &Str,
+    configs: &TopicConfigs,
+) -> CreatableTopic {
+    let own = [
+        (Str::from_static(TOPIC_MIRROR), copying.mirror.name.clone()),
+        (Str::from_static(TOPIC_SOURCE_ID), Str::from(topic.topic_id.to_string())),
+    ];
+    let all = configs.iter().map(|(name, value)| (name.clone(), value.clone())).chain(own);
+    let config = |(name, value)| CreatableTopicConfig { name, value: Some(value), ..Default::default() };
+    CreatableTopic {
+        name: name.clone(),
+        num_partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+        // Use this cluster's default, because the source may have a different number of brokers.
+        replication_factor: -1,
+        configs: all.map(config).collect(),
+        ..Default::default()
+    }
+}
+
+/// NOT_CONTROLLER is not a rejection: the next refresh tries another controller.
+fn note_refusal(refused: &mut Refused, topic: &Str, what: &str, (code, message): (i16, Option<&Str>)) {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None | ErrorCode::NotController | ErrorCode::TopicAlreadyExists => {}
+        code => {
+            let why =
+                message.filter(|text| !text.is_empty()).map_or_else(|| code.to_string(), Str::to_string);
+            refused.insert(topic.detached(), format!("{what}: {why}"));
+        }
+    }
+}
+
+/// Creates the partitions that were added at the source.
+async fn extend(
+    copying: &Copying,
+    copies: &[(&MetadataResponseTopic, &Topic)],
+    refused: &mut Refused,
+) -> Result<(), SyncError> {
+    let grown = copies.iter().filter_map(|(topic, own)| {
+        let count = i32::try_from(topic.partitions.len()).ok()?;
+        (count > own.partition_count()).then(|| more_partitions(&own.name, count))
+    });
+    let topics: Vec<_> = grown.collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
+    let request = CreatePartitionsRequest { topics, timeout_ms, ..Default::default() };
+    let response = copying.context.link.call_once(&request).await?;
+    for topic in response.results {
+        let error = (topic.error_code, topic.error_message.as_ref());
+        note_refusal(refused, &topic.name, "cannot add partitions in this cluster", error);
+    }
+    Ok(())
+}
+
+/// The controller places the new partitions: an empty list would be an assignment for none of them.
+fn more_partitions(topic: &Str, count: i32) -> CreatePartitionsTopic {
+    CreatePartitionsTopic { name: topic.clone(), count, assignments: None, ..Default::default() }
+}
+
+/// Deletes the copies of topics that were recreated at the source. The next refresh creates them again.
+async fn delete_former(
+    copying: &Copying,
+    image: &Image,
+    copies: &[(&MetadataResponseTopic, &Topic)],
+) -> Result<(), SyncError> {
+    let is_former = |(topic, own): &&(&MetadataResponseTopic, &Topic)| {
+        let recorded = image.configs.value(&ConfigResource::topic(&own.name), TOPIC_SOURCE_ID);
+        let recorded = recorded.and_then(|id| id.parse::<Uuid>().ok()).unwrap_or_default();
+        !recorded.is_zero() && !topic.topic_id.is_zero() && recorded != topic.topic_id
+    };
+    let topics: Vec<DeleteTopicState> = copies
+        .iter()
+        .filter(is_former)
+        .map(|(_, own)| DeleteTopicState { name: None, topic_id: own.id, ..Default::default() })
+        .collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    logging::info!(mirror = %copying.mirror.name, topics = topics.len(), "recreating copies of topics that were recreated at the mirror source");
+    let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
+    let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
+    copying.context.link.call_once(&request).await.map(drop).map_err(SyncError::from)
+}
+
+/// The config overrides of source topics. A topic that cannot be described is marked as refused and omitted.
+async fn configs_at_source(
+    copying: &Copying,
+    names: &[Str],
+    refused: &mut Refused,
+) -> Result<BTreeMap<Str, TopicConfigs>, SyncError> {
+    let resource = |name: &Str| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: name.clone(),
+        configuration_keys: None,
+        ..Default::default()
+    };
+    let request =
+        DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
+    let response = copying.source.call_any(&request, true).await?;
+    let mut found = BTreeMap::new();
+    for topic in response.results {
+        match ErrorCode::from_code(topic.error_code) {
+            ErrorCode::None => {
+                let set = topic
+                    .configs
+                    .into_iter()
+                    .filter(|config| config.config_source == SET_BY_TOPIC && is_copied(&config.name));
+                let set = set.filter_map(|config| Some((config.name.detached(), config.value?.detached())));
+                let all = required_configs(&topic.resource_name).into_iter().chain(set);
+                found.insert(topic.resource_name.detached(), all.collect());
+            }
+            code => {
+                let why = format!(
+                    "cannot read the topic's configs at the source ({code}): grant DESCRIBE_CONFIGS \
+                     there, or set sync.topic.configs=false"
+                );
+                refused.insert(topic.resource_name.detached(), why);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The configs of a copy unless it gets others from the source. Retention must not delete schemas.
+fn required_configs(topic: &str) -> TopicConfigs {
+    let compacted = (Str::from_static(CLEANUP_POLICY), Str::from_static("compact"));
+    (topic == SCHEMAS_TOPIC).then_some(compacted).into_iter().collect_map()
+}
+
+fn is_copied(name: &str) -> bool {
+    let is_tiered = name.starts_with("remote.") || name.starts_with("local.retention.");
+    config::topic().get(name).is_some()
+        && (!name.starts_with("weir.") || schema_validation::settings().any(|setting| setting == name))
+        && !is_tiered
+        && !NOT_COPIED.contains(&name)
+}
+
+/// Applies the config overrides that were set or removed at the source.
+async fn compare_configs(
+    copying: &Copying,
+    image: &Image,
+    copies: &[(&MetadataResponseTopic, &Topic)],
+    validation: &mut ValidationFilter,
+    refused: &mut Refused,
+) -> Result<(), SyncError> {
+    for some in copies.chunks(CONFIGS_PER_REQUEST_MAX) {
+        let names: Vec<Str> = some.iter().map(|(_, own)| own.name.clone()).collect();
+        let wanted = configs_at_source(copying, &names, refused).await?;
+        let changed = wanted.into_iter().filter_map(|(name, mut wanted)| {
+            validation.apply(image, &name, &mut wanted);
+            let configs = changes(image, &name, &wanted);
+            let resource = AlterConfigsResource {
+                resource_type: TOPIC,
+                resource_name: name,
+                configs,
+                ..Default::default()
+            };
+            (!resource.configs.is_empty()).then_some(resource)
+        });
+        let resources: Vec<_> = changed.collect();
+        if resources.is_empty() {
+            continue;
+        }
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let response = copying.context.link.call_once(&request).await?;
+        for resource in response.responses {
+            let error = (resource.error_code, resource.error_message.as_ref());
+            note_refusal(refused, &resource.resource_name, "cannot copy the topic's configs", error);
+        }
+    }
+    Ok(())
+}
+
+fn changes(image: &Image, topic: &Str, wanted: &TopicConfigs) -> Vec<AlterableConfig> {
+    let own = image.configs.values(&ConfigResource::topic(topic));
+    let own = own.map(|values| TopicConfigs::clone(values)).unwrap_or_default();
+    let config = |name: &Str, config_operation, value: Option<&Str>| AlterableConfig {
+        name: name.clone(),
+        config_operation,
+        value: value.cloned(),
+        ..Default::default()
+    };
+    let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));
+    let set = set.map(|(name, value)| config(name, SET, Some(value)));
+    let gone = own.keys().filter(|name| is_copied(name) && !wanted.contains_key(*name));
+    set.chain(gone.map(|name| config(name, DELETE, None))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_partitions_are_requested_without_assignments() {
+        let request = more_partitions(&Str::from("orders"), 6);
+        // The controller refuses an empty list: it would have to name a replica for each new partition.
+        assert_eq!((request.count, request.assignments), (6, None));
+    }
+}

@@ -1,0 +1,92 @@
+//! Counts and describes the stray logs of a log dir. Replicas and operators create and remove them at any time, so the
+//! directory is the only record.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use host::{Clock, Fs};
+use protocol::Str;
+use protocol::messages::describe_log_dirs_response::StrayLog;
+use settings::cordoned_dirs::absolute;
+use storage::LogDir;
+
+use super::{Dir, LogDirs};
+
+const COUNT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The result of the last count.
+#[derive(Debug, Default)]
+pub struct Strays {
+    logs: AtomicU64,
+    bytes: AtomicU64,
+    /// Held while a stray log is adopted or discarded.
+    pub turn: tokio::sync::Mutex<()>,
+}
+
+impl Strays {
+    pub fn logs(&self) -> u64 {
+        self.logs.load(Ordering::Relaxed)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl LogDirs {
+    /// Runs until the broker stops.
+    pub async fn count_strays(&self, clock: &Clock) {
+        loop {
+            join_all(self.all().filter(|dir| dir.is_usable()).map(Dir::count_strays)).await;
+            clock.sleep(COUNT_INTERVAL).await;
+        }
+    }
+}
+
+impl Dir {
+    /// Keeps the last count if the dir cannot be read.
+    pub async fn count_strays(self: &Arc<Self>) {
+        let path = self.files.path().to_owned();
+        let count = move |fs: &Fs| {
+            let strays = LogDir::stored_logs(fs, &path).ok()?.into_iter().filter(|log| log.is_stray);
+            let sizes = strays.map(|log| LogDir::segment_bytes(fs, &path.join(log.name)).unwrap_or(0));
+            Some(sizes.fold((0, 0), |(logs, bytes), size| (logs + 1, bytes + size)))
+        };
+        if let Some(Ok(Some((logs, bytes)))) = self.unless_stalled(self.disk.read_slow(count)).await {
+            self.strays.logs.store(logs, Ordering::Relaxed);
+            self.strays.bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// None if the dir cannot be read.
+    pub async fn describe_strays(&self) -> Option<Vec<StrayLog>> {
+        let path = self.files.path().to_owned();
+        let log_dir = Str::from(absolute(&path).to_string_lossy().into_owned());
+        let describe = move |fs: &Fs| {
+            let strays = LogDir::stored_logs(fs, &path).ok()?.into_iter().filter(|log| log.is_stray);
+            let described = strays.map(|log| {
+                let summary = LogDir::summarize(fs, &path.join(&log.name));
+                let failure = summary.as_ref().err().map(ToString::to_string).unwrap_or_default();
+                let summary = summary.unwrap_or_default();
+                StrayLog {
+                    log_dir: log_dir.clone(),
+                    name: Str::from(log.name),
+                    topic: Str::from(log.topic),
+                    partition_index: log.partition,
+                    topic_id: summary.topic_id.unwrap_or_default(),
+                    start_offset: summary.start_offset,
+                    end_offset: summary.end_offset,
+                    last_epoch: summary.last_epoch,
+                    size_bytes: i64::try_from(summary.size_bytes).unwrap_or(i64::MAX),
+                    modified_ms: summary.modified_ms,
+                    failure: Str::from(failure),
+                    ..Default::default()
+                }
+            });
+            Some(described.collect())
+        };
+        self.unless_stalled(self.disk.read_slow(describe)).await?.ok()?
+    }
+}

@@ -1,0 +1,120 @@
+//! Chooses between the bucket and the network for each batch.
+
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use metadata::Image;
+use metadata::zones::Via;
+use protocol::ids::PartitionId;
+use settings::parcels::ParcelSettings;
+use settings::topic_settings::TopicSettings;
+use wire::Context;
+
+use super::policy::Policy;
+use super::queues::connection_key;
+use super::{Parcels, State};
+
+/// The part of a request's time-out that must remain for the append and the commit.
+const COMMIT_TIME_MIN: Duration = Duration::from_millis(250);
+/// `weir.replication.bucket.break.even.bytes` assumes replicas in this number of other zones.
+const BREAK_EVEN_ZONES: usize = 2;
+
+pub enum Transport {
+    /// The batch travels in the append call.
+    Direct,
+    Bucket {
+        receivers: Vec<i32>,
+        saved_bytes: usize,
+        is_forced: bool,
+    },
+}
+
+impl Parcels {
+    /// Whether this broker accepts batches for the partition as an entry.
+    pub fn is_entry(&self, image: &Image, id: PartitionId, settings: &TopicSettings) -> bool {
+        let own = self.logs.config.node_id;
+        settings.via != Via::Network
+            && settings.writes.mirror.is_none()
+            && image.topics.partition(id.topic_id, id.partition).is_some_and(|it| it.isr.contains(&own))
+    }
+
+    /// Whether the connection's next batch for the partition must pass through its queue to stay in order.
+    pub fn has_queue(&self, cx: &Context, id: PartitionId) -> bool {
+        self.state.lock().queues.contains(&(connection_key(cx), id))
+    }
+
+    /// Locks the state, with settings that are at least as new as `image`.
+    pub(super) fn state_at(&self, image: &Image) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        if state.settings_offset < image.end_offset {
+            state.settings = ParcelSettings::of(image, &self.logs.config.server, self.logs.config.node_id);
+            state.settings_offset = image.end_offset;
+        }
+        state
+    }
+
+    /// Routes a batch of `bytes`, which may wait for at most `timeout`.
+    pub fn route(
+        self: &Arc<Self>,
+        cx: &Context,
+        image: &Image,
+        (id, via): (PartitionId, Via),
+        bytes: usize,
+        timeout: Duration,
+    ) -> Transport {
+        let (config, now) = (&self.logs.config, self.logs.host.clock().now());
+        let isr = image.topics.partition(id.topic_id, id.partition).map_or(&[][..], |it| &it.isr[..]);
+        let mut receivers: Vec<i32> = isr.iter().copied().filter(|id| *id != config.node_id).collect();
+        receivers.sort_unstable();
+        let racks = receivers.iter().filter_map(|id| image.cluster.broker(*id)?.rack.as_deref());
+        let saved_bytes =
+            bytes * racks.filter(|rack| Some(*rack) != config.rack.as_deref()).count() / BREAK_EVEN_ZONES;
+        let is_forced = via == Via::Bucket;
+        let mut guard = self.state_at(image);
+        let (settings, state) = (guard.settings, &mut *guard);
+        if self.bucket.is_none() && is_forced && !receivers.is_empty() {
+            self.metrics.fallback_bytes.inc_by(bytes as u64);
+            return Transport::Direct;
+        }
+        if self.bucket.is_none()
+            || receivers.is_empty()
+            || state.is_stopping
+            || (!is_forced && saved_bytes == 0)
+        {
+            self.metrics.direct_bytes.inc_by(bytes as u64);
+            return Transport::Direct;
+        }
+        let delay_max = settings.window + settings.delivery_timeout;
+        let (uses_bucket, is_slowed) = if timeout < delay_max + COMMIT_TIME_MIN {
+            (false, true)
+        } else if is_forced {
+            (true, false)
+        } else {
+            let pays =
+                state.demand.rate(now) * settings.window.as_secs_f64() >= settings.break_even_bytes as f64;
+            let policy = state.policies.entry(connection_key(cx)).or_insert_with(|| {
+                self.changed.notify_one();
+                Policy::new(now)
+            });
+            policy.observe(now, (bytes, Parcels::are_queued(cx)), delay_max, pays);
+            (policy.uses_bucket(), policy.is_slowed())
+        };
+        if is_slowed {
+            self.metrics.count_direct_client(cx.client_id.as_deref().unwrap_or(""), bytes as u64);
+        } else {
+            state.demand.add(now, saved_bytes);
+        }
+        if !uses_bucket {
+            self.metrics.direct_bytes.inc_by(bytes as u64);
+            return Transport::Direct;
+        }
+        if state.uploads.is_bypassed() {
+            if state.uploads.begin_probe(now) {
+                drop(self.logs.host.spawn("parcel probe", Arc::clone(self).probe(settings.delivery_timeout)));
+            }
+            self.metrics.fallback_bytes.inc_by(bytes as u64);
+            return Transport::Direct;
+        }
+        Transport::Bucket { receivers, saved_bytes, is_forced }
+    }
+}
