@@ -87,6 +87,19 @@ impl Topic {
             // Each response must list the aborted transactions of its own range.
             read.bytes_max = 100 << self.client.below(6);
             let fetched = requests::fetch(&node, read).await?;
+            let batches = fetched
+                .batches
+                .iter()
+                .map(|it| (it.header.base_offset.0..it.header.next_offset().0, it.header.leader_epoch.0));
+            tracing::debug!(
+                broker,
+                read.partition,
+                read.offset,
+                fetched.end,
+                "read {:?} of {}",
+                Vec::from_iter(batches),
+                self.name
+            );
             let stored = fetched.batches.iter().flat_map(|batch| batch.records(1 << 20)).flatten().flatten();
             for one in
                 stored.filter(|one| fetched.records.iter().any(|(visible, _)| *visible == one.offset.0))
@@ -99,16 +112,6 @@ impl Topic {
             }
             if fetched.next >= fetched.end {
                 return Ok((contents, timestamps));
-            }
-            if fetched.next == read.offset {
-                tracing::debug!(
-                    broker,
-                    read.partition,
-                    read.offset,
-                    fetched.end,
-                    "a fetch of {} was empty",
-                    self.name
-                );
             }
             read.offset = fetched.next;
         }
