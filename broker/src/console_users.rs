@@ -105,7 +105,8 @@ impl ConsoleUsers {
 
     /// Sends a change to the active controller, and waits until this broker has seen it.
     async fn store(&self, id: String, session: Option<Session>) -> Result<(), ForwardError> {
-        let (change, clock) = (SessionChange { id, session }, self.host.clock());
+        let change = SessionChange { id, session };
+        let clock = self.host.clock();
         let deadline = clock.now() + STORE_WAIT;
         let envelope = EnvelopeRequest { request_data: console::encode(&change), ..Default::default() };
         self.link.forward(&envelope, deadline).await?;

@@ -223,7 +223,8 @@ impl GroupCoordinator {
     /// numbers of shards that responded and that did not.
     pub async fn measure(&self, mut visit: impl FnMut(GroupMeasure) -> bool) -> (usize, usize) {
         let shards = self.partitions();
-        let (mut serving, all) = (0, shards.len());
+        let mut serving = 0;
+        let all = shards.len();
         let offsets_max = bounds::METRICS_GROUP_PAGE_OFFSETS;
         'shards: for shard in shards {
             let mut after = None;

@@ -113,8 +113,10 @@ impl PartitionLag {
 
     /// None if the position of the group is unknown.
     fn sample(&self, now_ms: i64) -> Option<Sample> {
-        let (committed, end) = (self.committed()?, self.offsets.map(|offsets| offsets.high_watermark.0));
-        let (lag, offsets_left) = (self.lag().unwrap_or_default(), self.offsets_left().unwrap_or_default());
+        let committed = self.committed()?;
+        let end = self.offsets.map(|offsets| offsets.high_watermark.0);
+        let lag = self.lag().unwrap_or_default();
+        let offsets_left = self.offsets_left().unwrap_or_default();
         let is_idle = self.age_ms(now_ms) == Some(0);
         Some(Sample { now_ms, committed, end, lag, offsets_left, is_idle })
     }
@@ -231,7 +233,8 @@ impl GroupLag {
                 lags.groups.len() < bounds::METRICS_GROUPS_MAX
             })
             .await;
-        (lags.shards_serving, lags.shards_loading) = (serving, loading);
+        lags.shards_serving = serving;
+        lags.shards_loading = loading;
         shares::add(self, &mut lags).await;
         lags.now_ms = self.logs.host.clock().wall_ms();
         replicas::fill_in(self, &mut lags.groups).await;

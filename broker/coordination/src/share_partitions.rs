@@ -35,9 +35,9 @@ use crate::share_state::StateClient;
 use dead_letters::DeadLetterWriter;
 pub use fetch::{Fetch, Source};
 use incidents::Incidents;
-pub use queue::PendingWrite;
+pub use queue::PendingStateWrite;
 pub use queue::{Delivered, Queue};
-pub use sessions::{Member, Session, Sessions};
+pub use sessions::{Member, Sessions, ShareSession};
 
 const CACHED_SETTINGS_MAX: usize = 4096;
 
@@ -89,7 +89,8 @@ impl SharePartitions {
     }
 
     pub fn settings(&self, group_id: &Str) -> Arc<DeliverySettings> {
-        let (image, config) = (self.logs.metadata.current(), &self.logs.config);
+        let image = self.logs.metadata.current();
+        let config = &self.logs.config;
         let (end_offset, by_group) = &mut *self.settings.lock();
         if std::mem::replace(end_offset, image.end_offset) != image.end_offset
             || by_group.len() > CACHED_SETTINGS_MAX
@@ -107,9 +108,15 @@ impl SharePartitions {
     }
 
     /// Opens a session that ends with the connection. It replaces an earlier one, whose locks the member keeps.
-    pub fn open_session(self: &Arc<Self>, member: &Member, cx: &Context) -> Result<Arc<Session>, ErrorCode> {
+    pub fn open_session(
+        self: &Arc<Self>,
+        member: &Member,
+        cx: &Context,
+    ) -> Result<Arc<ShareSession>, ErrorCode> {
         let session = self.sessions.open(member)?;
-        let (this, watched, disconnected) = (Arc::clone(self), Arc::clone(&session), cx.closed());
+        let this = Arc::clone(self);
+        let watched = Arc::clone(&session);
+        let disconnected = cx.closed();
         self.logs.host.spawn_isolated("share session", async move {
             tokio::select! {
                 biased;
@@ -124,7 +131,7 @@ impl SharePartitions {
     }
 
     /// Closes a session and releases the records that its member holds.
-    pub fn close_session(&self, session: &Arc<Session>) {
+    pub fn close_session(&self, session: &Arc<ShareSession>) {
         if self.sessions.close(session) {
             let Member { group_id, member_id } = &session.member;
             let settings = self.settings(group_id);
@@ -150,7 +157,8 @@ impl SharePartitions {
 
     /// Returns the queue of a partition that this broker leads, and starts to load it if necessary.
     pub fn find_or_load(self: &Arc<Self>, group_id: &Str, id: PartitionId) -> Result<Arc<Queue>, ErrorCode> {
-        let (mut queues, key) = (self.queues.lock(), key(group_id, id));
+        let mut queues = self.queues.lock();
+        let key = key(group_id, id);
         if let Some(queue) = queues.get(&key).filter(|queue| !queue.is_closed()) {
             return Ok(Arc::clone(queue));
         }

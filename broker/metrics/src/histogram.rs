@@ -62,7 +62,8 @@ fn bucket_of(value: u64) -> usize {
 
 /// The smallest value of a bucket.
 fn floor_of(bucket: usize) -> u64 {
-    let (bucket, per) = (bucket as u64, PER_DOUBLING);
+    let bucket = bucket as u64;
+    let per = PER_DOUBLING;
     if bucket < per { bucket } else { (per + bucket % per) << (bucket / per - 1) }
 }
 
@@ -111,7 +112,8 @@ fn quantile_of(counts: &[u64; BUCKETS], total: u64, quantile: f64) -> f64 {
     let mut before = 0;
     for (bucket, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
         if (before + count) as f64 >= wanted {
-            let (floor, next) = (floor_of(bucket) as f64, floor_of(bucket + 1) as f64);
+            let floor = floor_of(bucket) as f64;
+            let next = floor_of(bucket + 1) as f64;
             // A bucket that covers a single value needs no interpolation.
             let width = (next - floor - 1.0).max(0.0);
             return floor + width * (wanted - before as f64).max(0.0) / *count as f64;

@@ -126,7 +126,7 @@ pub struct TopicMetrics {
     counters: TopicCounters,
     pub remote: Arc<tiered::Counters>,
     pub zones: ZoneCounters,
-    shared: Arc<Shared>,
+    shared: Arc<AllTopics>,
 }
 
 impl Deref for TopicMetrics {
@@ -172,7 +172,7 @@ impl Drop for TopicMetrics {
 
 /// Metrics state shared by all topics.
 #[derive(Debug)]
-struct Shared {
+struct AllTopics {
     clock: Clock,
     window: Arc<Window>,
     /// The counts of topics that were removed.
@@ -185,7 +185,7 @@ struct Shared {
 
 /// Delayed requests, by Kafka's name of the operation.
 #[derive(Debug)]
-pub struct Waiting {
+pub struct DelayedRequests {
     pub fetch: IntGauge,
     pub share_fetch: IntGauge,
     pub produce: IntGauge,
@@ -212,10 +212,10 @@ pub struct Metrics {
     host: Host,
     /// Each node has its own, because several nodes may share a process.
     pub registry: Registry,
-    shared: Arc<Shared>,
+    shared: Arc<AllTopics>,
     topics: Mutex<BTreeMap<Str, Weak<TopicMetrics>>>,
     requests: Requests,
-    pub waiting: Waiting,
+    pub waiting: DelayedRequests,
     pub replication: Arc<Replication>,
     pub transactions: Arc<TransactionMetrics>,
     pub share_state: Arc<ShareStateMetrics>,
@@ -235,15 +235,16 @@ impl Metrics {
         });
         let delayed =
             |operation: &str| names::PURGATORY_SIZE.gauge(&registry, &[("delayedOperation", operation)]);
-        let waiting = Waiting {
+        let waiting = DelayedRequests {
             fetch: delayed("Fetch"),
             share_fetch: delayed("ShareFetch"),
             produce: delayed("Produce"),
             produce_expires: names::PRODUCE_EXPIRES.counter(&registry, &[]),
         };
-        let (window, clock) = (Arc::new(Window::default()), host.clock().clone());
+        let window = Arc::new(Window::default());
+        let clock = host.clock().clone();
         let busy = BusySample { at: clock.now(), time: host.busy().map_or(Duration::ZERO, |busy| busy.time) };
-        let shared = Shared {
+        let shared = AllTopics {
             clock,
             window: Arc::clone(&window),
             retired: TopicCounters::default(),

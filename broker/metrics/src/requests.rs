@@ -85,8 +85,10 @@ impl ApiMetrics {
 
     fn record(&self, window: usize, request: &CompletedRequest<'_>) {
         let us = |duration: std::time::Duration| duration.as_micros() as u64;
-        let (local, remote) = (us(request.local), us(request.remote));
-        let (queued, sending) = (us(request.queued), us(request.sending));
+        let local = us(request.local);
+        let remote = us(request.remote);
+        let queued = us(request.queued);
+        let sending = us(request.sending);
         let version = usize::try_from(request.version).unwrap_or(0).min(VERSIONS - 1);
         self.by_version[version].fetch_add(1, Ordering::Relaxed);
         self.bytes.record(window, request.request_bytes);

@@ -62,7 +62,7 @@ struct Instance {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TelemetryState {
     /// The configs that the subscriptions were read from.
     configs: Option<Arc<Configs>>,
     values: BTreeMap<Str, Arc<Values>>,
@@ -79,7 +79,7 @@ pub struct Telemetry {
     entropy: Entropy,
     /// `telemetry.max.bytes`
     bytes_max: usize,
-    state: Mutex<State>,
+    state: Mutex<TelemetryState>,
     /// It only increases, but its type on the page is gauge.
     unknown_subscriptions: IntGauge,
     throttled: IntCounter,
@@ -185,7 +185,8 @@ impl Telemetry {
         let instance = state.instance(id, cx, now_ms);
         let checked = self.check(instance, request, now_ms);
         instance.is_terminating = request.terminating;
-        let (expires_ms, labels) = (instance.expires_ms, series::labels(id, &instance.attributes));
+        let expires_ms = instance.expires_ms;
+        let labels = series::labels(id, &instance.attributes);
         let taken = checked.and_then(|compression| {
             let payload = decompress(compression, &request.metrics, self.bytes_max);
             let payload = payload.map_err(|error| self.refuse(id, &error))?;
@@ -261,7 +262,7 @@ impl Telemetry {
     }
 }
 
-impl State {
+impl TelemetryState {
     /// Reads the subscriptions again when the configs have changed.
     fn follow(&mut self, configs: &Arc<Configs>) {
         if self.configs.as_ref().is_some_and(|known| Arc::ptr_eq(known, configs)) {

@@ -21,7 +21,8 @@ impl Distance {
     /// Calls `find` once for each version of the metadata. `Peer::zone` has that version above two bits for the result.
     #[inline]
     pub fn cached(peer: &Peer, metadata_end_offset: i64, find: impl FnOnce() -> Distance) -> Distance {
-        let (version, known) = (metadata_end_offset.unsigned_abs(), peer.zone.load(Ordering::Relaxed));
+        let version = metadata_end_offset.unsigned_abs();
+        let known = peer.zone.load(Ordering::Relaxed);
         if known >> 2 >= version {
             return Distance::decode(known);
         }
@@ -72,13 +73,14 @@ impl ZoneConnections {
     }
 }
 
-type Cause = (&'static str, fn(&ZoneCounters) -> &Counter);
+type TrafficCause = (&'static str, fn(&ZoneCounters) -> &Counter);
 
-const KNOWN: &[Cause] =
+const KNOWN: &[TrafficCause] =
     &[("produce", |it| &it.produced), ("consume", |it| &it.consumed), ("replication", |it| &it.replicated)];
-const UNKNOWN: &[Cause] = &[("produce", |it| &it.unknown_produced), ("consume", |it| &it.unknown_consumed)];
+const UNKNOWN: &[TrafficCause] =
+    &[("produce", |it| &it.unknown_produced), ("consume", |it| &it.unknown_consumed)];
 
-fn write_topic(topic: &super::TopicMetrics, causes: &[Cause], pages: &mut Pages) {
+fn write_topic(topic: &super::TopicMetrics, causes: &[TrafficCause], pages: &mut Pages) {
     for (cause, of) in causes {
         let bytes = of(&topic.zones).get();
         if bytes > 0 {

@@ -40,7 +40,8 @@ pub(super) struct AccessSync {
 impl AccessSync {
     /// Copies changes if a check is due. Returns the obstacle, or None if no check ran.
     pub(super) async fn keep(&mut self, copying: &Copying, image: &Image) -> Option<String> {
-        let (mirror, now) = (&copying.mirror, copying.context.host.clock().now());
+        let mirror = &copying.mirror;
+        let now = copying.context.host.clock().now();
         if !mirror.syncs_acls && !mirror.syncs_quotas
             || self.compared.is_some_and(|at| now - at < bounds::MIRROR_CONFIGS_INTERVAL)
         {

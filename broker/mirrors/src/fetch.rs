@@ -37,7 +37,7 @@ impl SourceLink {
 
 /// A copy in a request.
 #[derive(Clone)]
-pub(super) struct FetchItem {
+pub(super) struct CopyItem {
     pub(super) followed: FollowedPartition,
     pub(super) position: MirrorPosition,
     /// The local log end offset. After a gap, the fetch position is greater.
@@ -48,7 +48,7 @@ pub(super) struct FetchItem {
     pub(super) requested_at: Instant,
 }
 
-impl FetchItem {
+impl CopyItem {
     pub(super) fn id(&self) -> PartitionId {
         self.followed.partition.id
     }
@@ -65,7 +65,7 @@ impl FetchItem {
 
 /// Why a fetch returned no usable response.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoResponse {
+pub(super) enum SourceFailure {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("the source returned {0}")]
@@ -75,10 +75,10 @@ pub(super) enum NoResponse {
     SessionLost(ErrorCode),
 }
 
-impl NoResponse {
+impl SourceFailure {
     pub(super) fn into_message(self) -> String {
         match self {
-            NoResponse::Call(error) => to_message(&ClusterError::Call(error)),
+            SourceFailure::Call(error) => to_message(&ClusterError::Call(error)),
             error => error.to_string(),
         }
     }
@@ -89,8 +89,8 @@ impl NoResponse {
 /// Cancellation is safe: the next request starts a new session.
 pub(super) async fn fetch(
     line: &mut SourceLink,
-    items: &[FetchItem],
-) -> Result<Vec<(FetchItem, PartitionData)>, NoResponse> {
+    items: &[CopyItem],
+) -> Result<Vec<(CopyItem, PartitionData)>, SourceFailure> {
     let connection = line.node.session().await?;
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = items.iter().map(|one| {
@@ -108,7 +108,8 @@ pub(super) async fn fetch(
     }
     let mut topics: Vec<FetchTopic> = Vec::new();
     for place in saying.named {
-        let (one, (id, wanted)) = (&items[place], wanted[place]);
+        let one = &items[place];
+        let (id, wanted) = wanted[place];
         let partition = FetchPartition {
             partition: id.partition,
             fetch_offset: wanted.offset,
@@ -151,9 +152,9 @@ pub(super) async fn fetch(
         | ErrorCode::FetchSessionTopicIdError)
             if session_epoch != INITIAL_EPOCH =>
         {
-            Err(NoResponse::SessionLost(error))
+            Err(SourceFailure::SessionLost(error))
         }
-        error => Err(NoResponse::Refused(error)),
+        error => Err(SourceFailure::Refused(error)),
     }
 }
 
@@ -165,17 +166,17 @@ fn is_full(response: &FetchResponse) -> bool {
 }
 
 fn match_responses(
-    items: &[FetchItem],
+    items: &[CopyItem],
     version: i16,
     response: FetchResponse,
-) -> Vec<(FetchItem, PartitionData)> {
-    let by_name: BTreeMap<_, &FetchItem> = items.iter().map(|one| (one.called(version), one)).collect_map();
+) -> Vec<(CopyItem, PartitionData)> {
+    let by_name: BTreeMap<_, &CopyItem> = items.iter().map(|one| (one.called(version), one)).collect_map();
     let mut found = Vec::new();
     for topic in response.responses {
         for data in topic.partitions {
             // Ignore partitions that were not requested.
             if let Some(one) = by_name.get(&(topic.topic_id, topic.topic.clone(), data.partition_index)) {
-                found.push((FetchItem::clone(one), data));
+                found.push((CopyItem::clone(one), data));
             }
         }
     }

@@ -26,7 +26,7 @@ use wire::client::{Node, Target, View};
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
 use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
-use super::fetch::{self, FetchItem, NoResponse, SourceLink};
+use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::source::{is_denied, to_message};
 use super::status::CopyState;
@@ -37,12 +37,12 @@ const LATEST: i64 = -1;
 
 /// The fetchers of a mirror, by source broker id.
 #[derive(Default)]
-pub(super) struct Fetchers {
+pub(super) struct SourceFetchers {
     running: BTreeMap<i32, (Arc<Fetcher>, OwnedTask)>,
     assigned: BTreeMap<PartitionId, i32>,
 }
 
-impl Fetchers {
+impl SourceFetchers {
     /// Updates the fetchers with the copies that this broker leads and their leaders at the source.
     pub(super) fn follow(&mut self, copying: &Arc<Copying>, image: &Image, led: &[LedCopy]) {
         let view = copying.source.view();
@@ -158,7 +158,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
                 skips.extend(done.into_iter().filter_map(|(skip, _)| skip));
                 starts.follow(&copying, &due).await;
             }
-            Err(NoResponse::SessionLost(_)) => {}
+            Err(SourceFailure::SessionLost(_)) => {}
             Err(error) => {
                 // The source omits unchanged partitions, so these copies would appear to wait forever.
                 line.session.restart();
@@ -183,8 +183,8 @@ fn is_paused(copying: &Copying) -> bool {
 /// Records the status of the partitions in the response, and of those that it omits.
 fn note_responses(
     copying: &Copying,
-    due: &[FetchItem],
-    responses: &[(FetchItem, PartitionData)],
+    due: &[CopyItem],
+    responses: &[(CopyItem, PartitionData)],
     starts: &mut LogStarts,
 ) {
     let response: BTreeSet<PartitionId> = responses.iter().map(|(item, _)| item.id()).collect();
@@ -213,8 +213,9 @@ fn connect<'a>(
 }
 
 /// The copies that are due, with their fetch positions.
-fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Offset>) -> Vec<FetchItem> {
-    let (view, now) = (copying.source.view(), copying.context.host.clock().now());
+fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Offset>) -> Vec<CopyItem> {
+    let view = copying.source.view();
+    let now = copying.context.host.clock().now();
     let mut ready = Vec::new();
     for followed in fetcher.due(now) {
         let partition = &followed.partition;
@@ -235,7 +236,7 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
         let log_end = position.offset;
         position.offset = skips.get(&partition.id).copied().unwrap_or(log_end).max(log_end);
         let source_id = view.topics.get(&partition.topic).map_or(Uuid::ZERO, |topic| topic.id);
-        ready.push(FetchItem { followed, position, log_end, source_id, requested_at: now });
+        ready.push(CopyItem { followed, position, log_end, source_id, requested_at: now });
     }
     ready
 }
@@ -247,10 +248,11 @@ type Skip = Option<(PartitionId, Offset)>;
 async fn take_over(
     copying: &Copying,
     fetcher: &Fetcher,
-    item: FetchItem,
+    item: CopyItem,
     data: PartitionData,
 ) -> (Skip, bool) {
-    let (followed, partition) = (&item.followed, &item.followed.partition);
+    let followed = &item.followed;
+    let partition = &item.followed.partition;
     let now = copying.context.host.clock().now();
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
@@ -264,7 +266,8 @@ async fn take_over(
         }
         ErrorCode::None => match is_outdated(copying, &item, &data).await {
             Some(true) => {
-                let (here, start) = (item.log_end, Offset(data.log_start_offset.max(0)));
+                let here = item.log_end;
+                let start = Offset(data.log_start_offset.max(0));
                 mend(copying, &item, Divergence::Outdated { here }, start).await
             }
             Some(false) => append(copying, &item, data).await.map(|()| None),
@@ -295,7 +298,9 @@ async fn take_over(
         Err(NotCopied::Stopped(state)) => {
             let why = state.obstacle().to_owned();
             if copying.status.set(partition.id, state) {
-                let (mirror, topic, index) = (&copying.mirror.name, &partition.topic, partition.id.partition);
+                let mirror = &copying.mirror.name;
+                let topic = &partition.topic;
+                let index = partition.id.partition;
                 logging::warn!(%mirror, %topic, index, why, "mirror stopped copying a partition");
             }
             fetcher.waits(followed, copying::after_divergence(now));
@@ -328,8 +333,9 @@ enum NotCopied {
     UnknownPause,
 }
 
-async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Result<(), NotCopied> {
-    let (context, partition) = (&copying.context, &item.followed.partition);
+async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Result<(), NotCopied> {
+    let context = &copying.context;
+    let partition = &item.followed.partition;
     let image = context.metadata.current();
     let records = data.records.unwrap_or_default().to_bytes().expect("fetched records are in memory");
     copying.count(records.len() as u64);
@@ -345,7 +351,8 @@ async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Res
         };
         local_copy::append(partition, mirrored).await?;
     }
-    let (source_end, end) = (Offset(data.high_watermark), partition.offsets().log_end);
+    let source_end = Offset(data.high_watermark);
+    let end = partition.offsets().log_end;
     let came = (bytes, (end.0 - item.log_end.0).max(0));
     copying.status.copied(
         partition.id,
@@ -358,8 +365,9 @@ async fn append(copying: &Copying, item: &FetchItem, data: PartitionData) -> Res
 }
 
 /// Whether a compacted copy was paused for so long that it may have missed tombstones. `None` if that is not known yet.
-async fn is_outdated(copying: &Copying, item: &FetchItem, data: &PartitionData) -> Option<bool> {
-    let (context, partition) = (&copying.context, &item.followed.partition);
+async fn is_outdated(copying: &Copying, item: &CopyItem, data: &PartitionData) -> Option<bool> {
+    let context = &copying.context;
+    let partition = &item.followed.partition;
     let settings =
         partition.settings(&context.metadata.current(), &context.config.server, context.config.node_id);
     let offsets = partition.offsets();
@@ -373,7 +381,8 @@ async fn is_outdated(copying: &Copying, item: &FetchItem, data: &PartitionData) 
     if headers.is_empty() || has_every_offset(headers, item.log_end, Offset(data.high_watermark)) {
         return Some(false);
     }
-    let (clock, progress) = (context.host.clock(), copying.status.progress(partition.id));
+    let clock = context.host.clock();
+    let progress = copying.status.progress(partition.id);
     let paused_ms = match progress.and_then(|progress| progress.current) {
         Some(at) => i64::try_from((clock.now() - at).as_millis()).unwrap_or(i64::MAX),
         // This broker has not copied the partition since the mirror started.
@@ -386,7 +395,7 @@ async fn is_outdated(copying: &Copying, item: &FetchItem, data: &PartitionData) 
 }
 
 /// Handles an out-of-range fetch offset by requesting the source's offsets.
-async fn out_of_range(copying: &Copying, item: &FetchItem) -> Result<Skip, NotCopied> {
+async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<Skip, NotCopied> {
     let partition = &item.followed.partition;
     let named = || [(partition.topic.clone(), partition.id.partition)];
     let offset = async |timestamp: i64| {
@@ -395,23 +404,26 @@ async fn out_of_range(copying: &Copying, item: &FetchItem) -> Result<Skip, NotCo
             found.ok_or_else(|| NotCopied::NoResponse("the source returned no offsets".to_owned()))?;
         found.map(Offset).map_err(|error| NotCopied::NoResponse(to_message(&error)))
     };
-    let (start, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
+    let start = offset(EARLIEST).await?;
+    let end = offset(LATEST).await?;
     mend(copying, item, Divergence::of(item.position, start, end), start).await
 }
 
 async fn mend(
     copying: &Copying,
-    item: &FetchItem,
+    item: &CopyItem,
     divergence: Divergence,
     source_start: Offset,
 ) -> Result<Skip, NotCopied> {
-    let (partition, epoch) = (&item.followed.partition, item.followed.leader_epoch);
+    let partition = &item.followed.partition;
+    let epoch = item.followed.leader_epoch;
     let remedy = match copying.standby {
         Some(_) => divergence.remedy_in_pair(source_start),
         None => divergence.remedy(copying.mirror.on_divergence, source_start),
     };
     let remedy = remedy.map_err(NotCopied::Stopped)?;
-    let (topic, index) = (&partition.topic, partition.id.partition);
+    let topic = &partition.topic;
+    let index = partition.id.partition;
     logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
     match remedy {
         Remedy::ResumeAt(_) => {}

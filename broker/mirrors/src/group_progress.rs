@@ -48,7 +48,8 @@ impl Arrivals {
         let arrival =
             waiting.entry(group.detached()).or_insert(Arrival { copied, since: now, requested_at: now });
         if arrival.copied != copied {
-            (arrival.copied, arrival.since) = (copied, now);
+            arrival.copied = copied;
+            arrival.since = now;
         }
         arrival.requested_at = now;
         now - arrival.since >= bounds::MIRROR_GROUP_WAIT_MAX

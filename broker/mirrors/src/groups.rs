@@ -31,7 +31,7 @@ use super::source::{is_denied, to_message};
 use crate::error::SyncError;
 
 /// The offsets of one group, by partition.
-pub(super) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+pub(super) type CommittedOffsets = BTreeMap<TopicPartition, CommittedOffset>;
 
 /// How a type of group stores its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl OffsetKind {
         }
     }
 
-    async fn at_source(self, copying: &Copying, group: &Str) -> Result<Offsets, ClusterError> {
+    async fn at_source(self, copying: &Copying, group: &Str) -> Result<CommittedOffsets, ClusterError> {
         match self {
             OffsetKind::Committed => copying.source.committed_offsets(group).await,
             OffsetKind::Share => share::at_source(&copying.source, group).await,
@@ -61,15 +61,19 @@ impl OffsetKind {
         self,
         context: &MirrorContext,
         group: &Str,
-        requested: &Offsets,
-    ) -> Result<Offsets, SyncError> {
+        requested: &CommittedOffsets,
+    ) -> Result<CommittedOffsets, SyncError> {
         match self {
             OffsetKind::Committed => committed::here(context, group, Some(requested)).await,
             OffsetKind::Share => share::here(context, group, requested).await,
         }
     }
 
-    pub(super) async fn all_here(self, context: &MirrorContext, group: &Str) -> Result<Offsets, SyncError> {
+    pub(super) async fn all_here(
+        self,
+        context: &MirrorContext,
+        group: &Str,
+    ) -> Result<CommittedOffsets, SyncError> {
         match self {
             OffsetKind::Committed => committed::here(context, group, None).await,
             OffsetKind::Share => share::all_here(context, group).await,
@@ -94,7 +98,7 @@ impl OffsetKind {
         self,
         context: &MirrorContext,
         group: &Str,
-        offsets: &Offsets,
+        offsets: &CommittedOffsets,
     ) -> Result<bool, SyncError> {
         match self {
             OffsetKind::Committed => committed::store(context, group, offsets).await,
@@ -186,7 +190,8 @@ enum Coverage {
 }
 
 async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<Coverage, SyncError> {
-    let (context, mirror) = (&copying.context, &copying.mirror);
+    let context = &copying.context;
+    let mirror = &copying.mirror;
     let mut committed = match kind.at_source(copying, group).await {
         Ok(committed) => committed,
         Err(error) if error.code().is_some_and(is_denied) => {
@@ -217,12 +222,13 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
     let mut seen = copying.groups.0.lock().get(group).cloned().unwrap_or_default();
     let has_lived_here =
         here.keys().any(|p| !seen.contains_key(p)) && presence(context, group).await? != Presence::None;
-    let mut offsets = Offsets::new();
+    let mut offsets = CommittedOffsets::new();
     for (partition, mut there) in committed {
         let Some(end) = ends.get(&partition) else { continue };
         let source_offset = there.offset;
         there.offset = source_offset.min(end.0);
-        let (own, known) = (here.get(&partition), seen.get(&partition));
+        let own = here.get(&partition);
+        let known = seen.get(&partition);
         let is_replaced = replaces((&there, source_offset), own, known, has_lived_here);
         let left = (is_replaced || own == Some(&there)).then(|| there.clone());
         if is_replaced && own != Some(&there) {

@@ -322,6 +322,7 @@ pub async fn cut_saved(partition: &Arc<Partition>, saved: SavedEnd, now_ms: i64)
             true => log.truncate_fully_and_start_at(fs, saved.from, Authority::Operator),
             false => log.truncate_to(fs, saved.from, Authority::Operator),
         })?;
+        assert!(copy.log().log_end_offset() <= saved.end, "a cut adds no offsets");
         copy.forget_follower_positions();
         append_markers(fs, &mut copy, &saved.commits, true, now_ms)?;
         Ok::<_, MirrorError>(copy.log().log_end_offset())

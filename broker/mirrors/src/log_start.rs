@@ -15,7 +15,7 @@ use protocol::{ErrorCode, Str, bounds};
 use replica::partition::Partition;
 
 use super::copying::Copying;
-use super::fetch::FetchItem;
+use super::fetch::CopyItem;
 use super::topics::TOPIC;
 use crate::error::SyncError;
 use crate::local_copy::{self, MirrorError};
@@ -63,13 +63,14 @@ impl LogStarts {
     }
 
     /// Applies the source's deletions to the copies. Cancellation is safe: each deletion is one disk job.
-    pub(super) async fn follow(&mut self, copying: &Copying, copies: &[FetchItem]) {
+    pub(super) async fn follow(&mut self, copying: &Copying, copies: &[CopyItem]) {
         if self.open.is_empty() {
             return;
         }
         let now = copying.context.host.clock().now();
         for item in copies {
-            let (id, partition) = (item.id(), &item.followed.partition);
+            let id = item.id();
+            let partition = &item.followed.partition;
             let Some((start, _)) = self.open.get(&id).copied().filter(|(_, at)| *at <= now) else { continue };
             // Wait until the records are committed locally.
             if partition.offsets().high_watermark < start {
@@ -79,7 +80,8 @@ impl LogStarts {
                 self.open.remove(&id);
                 continue;
             }
-            let (topic, index) = (&partition.topic, id.partition);
+            let topic = &partition.topic;
+            let index = id.partition;
             match is_by_retention(copying, partition, start).await {
                 Ok(true) => {
                     self.by_retention.insert(id, start);

@@ -53,7 +53,8 @@ impl SourceProducer {
         let forwarded = partition.forward_produce().ok_or(NotForwarded)?;
         let count = batch::batches(records.clone()).next().and_then(Result::ok);
         let last = count.map_or(0, |batch| i64::from(batch.header.last_offset_delta));
-        let (topic, index) = (partition.topic.clone(), partition.id.partition);
+        let topic = partition.topic.clone();
+        let index = partition.id.partition;
         let leader = self.source.leader(&topic, index, false).await.map_err(|_| NotForwarded)?;
         let partitions = vec![PartitionProduceData::new(index, records)];
         let request = ProduceRequest::new(-1, timeout_ms, [(topic.clone(), leader.topic_id, partitions)]);
@@ -61,7 +62,8 @@ impl SourceProducer {
             Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)) + bounds::CLIENT_REQUEST_TIMEOUT;
         let session = leader.node.session().await.map_err(|_| NotForwarded)?;
         let response = session.begin(limit, &request).await.map_err(|_| NotForwarded)?;
-        let (partition, source) = (Arc::clone(partition), self.source.clone());
+        let partition = Arc::clone(partition);
+        let source = self.source.clone();
         Ok(Box::pin(async move {
             let reported = response.await.ok().and_then(|response| response.into_partitions().next());
             let reported = reported.unwrap_or_else(|| PartitionProduceResponse {

@@ -63,9 +63,9 @@ impl From<ClusterError> for RejoinError {
     }
 }
 
-struct LocalLog<'a>(&'a Arc<Partition>);
+struct RejoiningLog<'a>(&'a Arc<Partition>);
 
-impl TailLog for LocalLog<'_> {
+impl TailLog for RejoiningLog<'_> {
     type Error = RejoinError;
 
     async fn read(&self, offset: i64) -> Result<Bytes, RejoinError> {
@@ -229,7 +229,7 @@ impl Rejoin {
             let _permit = self.saves.acquire().await;
             let records = match self.context.config.broken.rejoins_without_saving {
                 true => 0,
-                false => Box::pin(tail.save(&LocalLog(partition), primary, saved_in)).await?,
+                false => Box::pin(tail.save(&RejoiningLog(partition), primary, saved_in)).await?,
             };
             let saved = SavedEnd { leader_epoch, from, end: Offset(tail.offsets.end), commits: Vec::new() };
             local_copy::cut_saved(partition, saved, self.context.host.clock().latest_ms()).await?;

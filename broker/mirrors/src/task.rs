@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::MirrorContext;
 use super::access::AccessSync;
 use super::copying::{Copying, LedCopy};
-use super::fetchers::Fetchers;
+use super::fetchers::SourceFetchers;
 use super::standby;
 use super::status::{CopyState, MirrorStatus};
 use super::topics::TopicSync;
@@ -27,7 +27,8 @@ pub(super) fn prepare(
     mirror: Mirror,
     status: &Arc<MirrorStatus>,
 ) -> Option<Arc<Copying>> {
-    let (name, now) = (mirror.name.clone(), context.host.clock().now());
+    let name = mirror.name.clone();
+    let now = context.host.clock().now();
     let is_idle = context
         .metadata
         .applied()
@@ -62,8 +63,10 @@ pub(super) async fn run(copying: Arc<Copying>) {
         // Only the other task works in a paused standby.
         return std::future::pending().await;
     }
-    let (mut fetchers, mut syncs) = (Fetchers::default(), (TopicSync::default(), AccessSync::default()));
-    let (clock, mut refresh_at) = (host.clock(), now);
+    let mut fetchers = SourceFetchers::default();
+    let mut syncs = (TopicSync::default(), AccessSync::default());
+    let clock = host.clock();
+    let mut refresh_at = now;
     loop {
         let image = copying.context.metadata.applied();
         let led = copying.led();
@@ -147,7 +150,8 @@ impl Copying {
         }
         const LATEST: i64 = -1;
         let found = self.source.offset_for(&partition.topic, partition.id.partition, LATEST).await;
-        let (source_end, end) = (found?, partition.offsets().log_end.0);
+        let source_end = found?;
+        let end = partition.offsets().log_end.0;
         if end >= source_end { Ok(()) } else { Err(SyncError::Behind { end, source_end }) }
     }
 

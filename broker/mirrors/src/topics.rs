@@ -54,7 +54,7 @@ pub(super) struct TopicSync {
 }
 
 /// The local counterpart of a source topic.
-enum Counterpart<'a> {
+enum LocalTopic<'a> {
     Missing,
     Copy(&'a Topic),
     /// It was a copy until the cut-over.
@@ -70,17 +70,19 @@ impl TopicSync {
         image: &Image,
         source: &MetadataResponse,
     ) -> Result<Refused, SyncError> {
-        let (mut refused, mut missing, mut copies) = (Refused::new(), Vec::new(), Vec::new());
+        let mut refused = Refused::new();
+        let mut missing = Vec::new();
+        let mut copies = Vec::new();
         for topic in &source.topics {
             let Some(name) = topic.name.as_ref().filter(|name| is_wanted(&copying.mirror, topic, name))
             else {
                 continue;
             };
             match counterpart(&copying.mirror, image, name) {
-                Counterpart::Missing => missing.push((name, topic)),
-                Counterpart::Copy(own) => copies.push((topic, own)),
-                Counterpart::Released => {}
-                Counterpart::Clash(why) => drop(refused.insert(name.detached(), why)),
+                LocalTopic::Missing => missing.push((name, topic)),
+                LocalTopic::Copy(own) => copies.push((topic, own)),
+                LocalTopic::Released => {}
+                LocalTopic::Clash(why) => drop(refused.insert(name.detached(), why)),
             }
         }
         if copying.mirror.syncs_groups {
@@ -106,14 +108,14 @@ fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic, name: &Str) -> bool
     is_there && !topic.is_internal && mirror.has_topic(name)
 }
 
-fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> Counterpart<'a> {
-    let Some(own) = image.topics.by_name(name) else { return Counterpart::Missing };
+fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> LocalTopic<'a> {
+    let Some(own) = image.topics.by_name(name) else { return LocalTopic::Missing };
     let was_copy = || image.configs.value(&ConfigResource::topic(name), TOPIC_SOURCE_ID).is_some();
     match Mirror::of_topic(image, name) {
-        Some(writer) if *writer == mirror.name => Counterpart::Copy(own),
-        Some(writer) => Counterpart::Clash(format!("mirror {writer} writes the topic of this name")),
-        None if was_copy() => Counterpart::Released,
-        None => Counterpart::Clash(
+        Some(writer) if *writer == mirror.name => LocalTopic::Copy(own),
+        Some(writer) => LocalTopic::Clash(format!("mirror {writer} writes the topic of this name")),
+        None if was_copy() => LocalTopic::Released,
+        None => LocalTopic::Clash(
             "a topic of this name already exists and is not a copy: delete it or add it to \
              topics.exclude"
                 .to_owned(),
@@ -158,7 +160,8 @@ async fn create(
 ) -> Result<(), SyncError> {
     let mut rest = missing;
     while !rest.is_empty() {
-        let (mut partitions, mut count) = (0, 0);
+        let mut partitions = 0;
+        let mut count = 0;
         while count < rest.len().min(CONFIGS_PER_REQUEST_MAX)
             && (count == 0
                 || partitions + rest[count].1.partitions.len() <= bounds::MIRROR_PARTITIONS_PER_REQUEST_MAX)

@@ -15,7 +15,7 @@ use protocol::ids::PartitionId;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{InternalTopic, Str, bounds};
-use replica::replication::holds::{Delivered, Reader};
+use replica::replication::holds::{Delivered, SelectingDelivery};
 use replica::replication::local_logs::LocalLogs;
 use replica::replication::peers::Peers;
 use wire::client::ClientSecurity;
@@ -69,7 +69,7 @@ pub(crate) async fn run(logs: &LocalLogs, groups: &GroupCoordinator, security: O
 
 fn by_coordinator<'a>(
     image: &'a Image,
-    readers: &[Arc<Reader>],
+    readers: &[Arc<SelectingDelivery>],
     node_id: i32,
 ) -> BTreeMap<i32, Vec<Query<'a>>> {
     let with_partitions = |topic: &'a Arc<Topic>| {

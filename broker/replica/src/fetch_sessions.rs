@@ -27,10 +27,10 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid, bounds};
 use tokio::sync::oneshot;
 
-use session::{Key, Session};
 pub use session::{PartitionRequest, SentRecords, TopicRef};
+use session::{Session, SessionKey};
 
-use crate::partition::read_set::Entry;
+use crate::partition::read_set::PartitionRead;
 use crate::partition::waiters::{Isolation, Parked};
 use crate::partition::{Offsets, Partition};
 
@@ -73,10 +73,10 @@ pub struct PartitionResponse {
 
 /// Whether a fetch is sessionless, full or incremental.
 #[derive(Debug)]
-pub struct FetchContext(Kind);
+pub struct FetchContext(FetchKind);
 
 #[derive(Debug)]
-enum Kind {
+enum FetchKind {
     Sessionless,
     /// A full fetch that requests a new session.
     Full {
@@ -95,20 +95,20 @@ enum Kind {
 impl FetchContext {
     /// The waiter of the partitions that this fetch leaves out.
     pub fn idle(&self) -> Option<Arc<Parked>> {
-        let Kind::Incremental { idle, .. } = &self.0 else { return None };
+        let FetchKind::Incremental { idle, .. } = &self.0 else { return None };
         idle.clone()
     }
 
     /// The idle partitions that have changed since the fetch began.
-    pub fn take_changed(&self) -> Vec<Entry<PartitionRequest>> {
-        let mut entries = Vec::new();
+    pub fn take_changed(&self) -> Vec<PartitionRead<PartitionRequest>> {
+        let mut reads = Vec::new();
         if let Some(mut session) = self.session() {
             session.activate_changed(|requested, parked| {
                 let partition = parked.partition().ok_or(ErrorCode::NotLeaderOrFollower);
-                entries.push(Entry { request: requested.clone(), partition });
+                reads.push(PartitionRead { request: requested.clone(), partition });
             });
         }
-        entries
+        reads
     }
 
     /// Lets later fetches leave out these partitions until their offsets change. Call this just before `finish`.
@@ -139,10 +139,11 @@ impl FetchContext {
 
     /// Lets a queued fetch act as the newest one. Returns the partitions to read, in order.
     pub fn resume(&mut self, name_of: impl Fn(Uuid) -> Option<Str>) -> Vec<PartitionRequest> {
-        let Kind::Incremental { session, epoch, idle, .. } = &mut self.0 else { return Vec::new() };
+        let FetchKind::Incremental { session, epoch, idle, .. } = &mut self.0 else { return Vec::new() };
         let mut session = session.lock();
         session.activate_changed(|_, _| {});
-        (*epoch, *idle) = (session.epoch, session.idle());
+        *epoch = session.epoch;
+        *idle = session.idle();
         session.requested(name_of)
     }
 
@@ -152,7 +153,7 @@ impl FetchContext {
 
     /// The session, if this is its newest fetch.
     fn session(&self) -> Option<MutexGuard<'_, Session>> {
-        let Kind::Incremental { session, epoch, .. } = &self.0 else { return None };
+        let FetchKind::Incremental { session, epoch, .. } = &self.0 else { return None };
         Some(session.lock()).filter(|session| session.epoch == *epoch)
     }
 }
@@ -182,14 +183,14 @@ struct Cache {
     sessions: Map<i32, Slot>,
     /// All sessions, ordered by their last use.
     by_use: BTreeSet<(Instant, i32)>,
-    evictable_by_all: BTreeSet<Value>,
-    evictable_by_followers: BTreeSet<Value>,
+    evictable_by_all: BTreeSet<Priority>,
+    evictable_by_followers: BTreeSet<Priority>,
     partitions: usize,
     bytes: usize,
 }
 
 /// A session's priority: followers rank above consumers, and larger sessions above smaller ones.
-type Value = (bool, usize, i32);
+type Priority = (bool, usize, i32);
 
 struct Slot {
     session: Arc<Mutex<Session>>,
@@ -250,9 +251,9 @@ impl FetchSessions {
             // A full fetch ends the session that it names.
             self.cache.lock().remove(session_id);
             let kind = if epoch == FINAL_EPOCH {
-                Kind::Sessionless
+                FetchKind::Sessionless
             } else {
-                Kind::Full { uses_topic_ids, is_follower: terms.follower.is_some() }
+                FetchKind::Full { uses_topic_ids, is_follower: terms.follower.is_some() }
             };
             return Ok((FetchContext(kind), last_of_each(requested)));
         }
@@ -275,7 +276,7 @@ impl FetchSessions {
         if session.is_empty() {
             drop(session);
             self.cache.lock().remove(session_id);
-            return Ok((FetchContext(Kind::Sessionless), last_of_each(requested)));
+            return Ok((FetchContext(FetchKind::Sessionless), last_of_each(requested)));
         }
         session.epoch = next_epoch(epoch);
         session.waiting = None;
@@ -287,25 +288,27 @@ impl FetchSessions {
             session.activate_all();
             session.full_read = Some((terms, now));
         }
-        let (active, size) = (session.requested(name_of), (session.len(), session.size_bytes()));
-        let (epoch, idle) = (session.epoch, session.idle());
+        let active = session.requested(name_of);
+        let size = (session.len(), session.size_bytes());
+        let epoch = session.epoch;
+        let idle = session.idle();
         drop(session);
         let is_outdated = size != listed_size || now - used >= USE_PRECISION;
         if is_outdated && !self.cache.lock().touch(session_id, now, size, self.bytes_max) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        Ok((FetchContext(Kind::Incremental { session_id, session: shared, epoch, idle }), active))
+        Ok((FetchContext(FetchKind::Incremental { session_id, session: shared, epoch, idle }), active))
     }
 
     /// Completes a fetch. May create a session, and omits unchanged partitions from an incremental response.
     pub fn finish(&self, context: &FetchContext, mut responses: Vec<PartitionResponse>) -> SessionResponse {
         match &context.0 {
-            Kind::Sessionless => SessionResponse { error: ErrorCode::None, session_id: 0, responses },
-            Kind::Full { uses_topic_ids, is_follower } => {
+            FetchKind::Sessionless => SessionResponse { error: ErrorCode::None, session_id: 0, responses },
+            FetchKind::Full { uses_topic_ids, is_follower } => {
                 let session_id = self.create(*uses_topic_ids, *is_follower, &responses);
                 SessionResponse { error: ErrorCode::None, session_id, responses }
             }
-            &Kind::Incremental { session_id, .. } => {
+            &FetchKind::Incremental { session_id, .. } => {
                 let Some(mut session) = context.session() else {
                     let error = ErrorCode::InvalidFetchSessionEpoch;
                     return SessionResponse { error, session_id, responses: Vec::new() };
@@ -352,7 +355,7 @@ impl Cache {
     }
 
     /// Evicts a session in favor of a new one of this value, if the rules allow it.
-    fn evict(&mut self, new: Value, now: Instant) -> bool {
+    fn evict(&mut self, new: Priority, now: Instant) -> bool {
         let is_follower = new.0;
         let Some((used, oldest)) = self.by_use.first().copied() else { return false };
         if now - used > bounds::FETCH_SESSION_EVICTION_AGE_MIN {
@@ -397,7 +400,9 @@ impl Cache {
         if self.bytes + bytes > bytes_max {
             return false;
         }
-        (slot.used, slot.partitions, slot.bytes) = (now, partitions, bytes);
+        slot.used = now;
+        slot.partitions = partitions;
+        slot.bytes = bytes;
         self.by_use.insert((now, id));
         let is_old = now - slot.created > bounds::FETCH_SESSION_EVICTION_AGE_MIN;
         let value = (slot.is_follower, partitions, id);
@@ -427,7 +432,7 @@ fn last_of_each(requested: Vec<PartitionRequest>) -> Vec<PartitionRequest> {
     let mut places = BTreeMap::new();
     let mut unique: Vec<PartitionRequest> = Vec::with_capacity(requested.len());
     for one in requested {
-        match places.entry(Key::new(&one.topic, one.partition)) {
+        match places.entry(SessionKey::new(&one.topic, one.partition)) {
             btree_map::Entry::Occupied(place) => unique[*place.get()] = one,
             btree_map::Entry::Vacant(place) => {
                 place.insert(unique.len());

@@ -151,7 +151,7 @@ struct State {
     unreadable_bytes: u64,
     oldest_transaction: Option<OpenTransaction>,
     membership: role::Membership,
-    replication: isr::Replication,
+    replication: isr::ReplicaPositions,
     durability: flushing::Durability,
     checkpoint: checkpoint::Checkpoint,
     cleanup: cleaning::Cleanup,
@@ -217,7 +217,7 @@ impl Partition {
             unreadable_bytes: 0,
             oldest_transaction: log.observe_transactions(|| now),
             membership: role::Membership::new(),
-            replication: isr::Replication::new(&log),
+            replication: isr::ReplicaPositions::new(&log),
             durability: flushing::Durability::new(&log, now),
             checkpoint: checkpoint::Checkpoint::new(&log),
             cleanup: cleaning::Cleanup::new(&mut log),
@@ -230,8 +230,11 @@ impl Partition {
             measured: LogMeasure::default(),
             traffic: traffic::Traffic::new(now),
         };
-        let (log, state) = (Mutex::new(log), Mutex::new(state));
-        let (log_start_moved, tiering_due, role_changed) = (Notify::new(), Notify::new(), Notify::new());
+        let log = Mutex::new(log);
+        let state = Mutex::new(state);
+        let log_start_moved = Notify::new();
+        let tiering_due = Notify::new();
+        let role_changed = Notify::new();
         let place = RwLock::new(Arc::new(place));
         Partition {
             id,
@@ -307,7 +310,8 @@ impl Partition {
         let wake: Wake = wake.into();
         let isolation = wake.isolation;
         let mut state = self.state();
-        let (now, beyond) = (state.offsets, seen.readable_end(isolation));
+        let now = state.offsets;
+        let beyond = seen.readable_end(isolation);
         // Consumers wait at followers too.
         let may_wait = state.membership.role == Role::Leader
             || state.membership.role == Role::Follower && isolation != Isolation::LogEnd;

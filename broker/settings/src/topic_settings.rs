@@ -84,7 +84,7 @@ impl TopicSettings {
     }
 
     pub fn of(image: &Image, server: &Configs, node_id: i32, topic: &str) -> TopicSettings {
-        Lookup::new(image, server, node_id, topic).settings(topic)
+        TopicLookup::new(image, server, node_id, topic).settings(topic)
     }
 
     /// Whether producers may send their batches to an in-sync follower, and wait there for the commit.
@@ -119,7 +119,7 @@ impl TopicSettings {
 }
 
 /// Reads the values of one topic as numbers.
-struct Lookup<'a> {
+struct TopicLookup<'a> {
     image: &'a Image,
     internal: Option<InternalTopic>,
     topic: TopicConfigs<'a>,
@@ -128,9 +128,9 @@ struct Lookup<'a> {
     node_id: i32,
 }
 
-impl<'a> Lookup<'a> {
-    fn new(image: &'a Image, server: &'a Configs, node_id: i32, topic: &str) -> Lookup<'a> {
-        Lookup {
+impl<'a> TopicLookup<'a> {
+    fn new(image: &'a Image, server: &'a Configs, node_id: i32, topic: &str) -> TopicLookup<'a> {
+        TopicLookup {
             image,
             internal: InternalTopic::of(topic),
             topic: TopicConfigs::new(image, server, node_id, topic),
@@ -286,7 +286,8 @@ impl<'a> Lookup<'a> {
 
     /// A compacted log rolls segments within `max.compaction.lag.ms`, because the active segment is not compacted.
     fn segment_ms(&self) -> i64 {
-        let (segment_ms, lag_ms) = (self.long("segment.ms"), self.long("max.compaction.lag.ms"));
+        let segment_ms = self.long("segment.ms");
+        let lag_ms = self.long("max.compaction.lag.ms");
         if self.has_policy("compact") && lag_ms > 0 { segment_ms.min(lag_ms) } else { segment_ms }
     }
 

@@ -64,7 +64,8 @@ pub async fn bind(
         });
         let taken = taken?;
         if is_open(listener.protocol, taken.local_addr()) {
-            let (name, address) = (&listener.name, taken.local_addr());
+            let name = &listener.name;
+            let address = taken.local_addr();
             logging::warn!(%name, %address, "listener accepts clients without authentication");
         }
         bound.push(taken);

@@ -21,12 +21,14 @@ impl wire::RequestTimeQuotas for RequestTimeQuotas {
         if !self.metadata.has_request_time_quotas() || context.peer().is_follower() {
             return false;
         }
-        let (quotas, now) = (&self.metadata.current().client_quotas, self.clock.now());
+        let quotas = &self.metadata.current().client_quotas;
+        let now = self.clock.now();
         self.quotas.limit(quotas, context, now, Rate::RequestPercentage).is_some()
     }
 
     fn charge(&self, context: &Context, taken: Duration) -> Duration {
-        let (quotas, now) = (&self.metadata.current().client_quotas, self.clock.now());
+        let quotas = &self.metadata.current().client_quotas;
+        let now = self.clock.now();
         self.quotas.charge(quotas, context, now, Rate::RequestPercentage, taken.as_secs_f64() * 100.0)
     }
 }

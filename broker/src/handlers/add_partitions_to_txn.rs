@@ -66,7 +66,8 @@ fn add(
     cx: &Context,
     transaction: AddPartitionsToTxnTransaction,
 ) -> impl Future<Output = AddPartitionsToTxnResult> + use<> {
-    let (id, version) = (transaction.transactional_id, cx.version);
+    let id = transaction.transactional_id;
+    let version = cx.version;
     let mut partitions = BTreeSet::new();
     for topic in &transaction.topics {
         partitions.extend(topic.partitions.iter().map(|index| (topic.name.clone(), *index)));

@@ -34,7 +34,9 @@ pub(super) fn charge<'a>(
     bytes: u64,
     by_topic: impl Iterator<Item = (&'a Str, u64)>,
 ) -> Duration {
-    let (quotas, limits, now) = (&broker.client_quotas, &image.client_quotas, broker.host.clock().now());
+    let quotas = &broker.client_quotas;
+    let limits = &image.client_quotas;
+    let now = broker.host.clock().now();
     let of_client = quotas.charge(limits, cx, now, Rate::ConsumerBytes, bytes as f64);
     of_client.max(quotas.charge_topics(limits, cx, now, Rate::ConsumerBytes, by_topic))
 }

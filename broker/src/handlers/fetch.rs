@@ -32,7 +32,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str, Uuid, bounds};
 use replica::errors::Coded;
 use replica::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef};
-use replica::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
+use replica::partition::read_set::{Budget, Limits, Outcome, PartitionRead, ReadSet, Reader};
 use replica::partition::waiters::{Isolation, Wake};
 use replica::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 use wire::{Context, Operation, Reply, Resource};
@@ -131,8 +131,12 @@ impl Reader for Fetch {
     type Request = PartitionRequest;
     type Response = PartitionResult;
 
-    async fn read(&self, entry: &Entry<PartitionRequest>, limits: Limits) -> Outcome<PartitionResult> {
-        let Entry { request, partition } = entry;
+    async fn read(
+        &self,
+        wanted: &PartitionRead<PartitionRequest>,
+        limits: Limits,
+    ) -> Outcome<PartitionResult> {
+        let PartitionRead { request, partition } = wanted;
         let read = match partition {
             Ok(partition) => self.read_partition(partition, request, limits).await,
             Err(error) => Err(*error),
@@ -175,7 +179,7 @@ impl Reader for Fetch {
         request.wake(isolation)
     }
 
-    fn take_changed(&self) -> Vec<Entry<PartitionRequest>> {
+    fn take_changed(&self) -> Vec<PartitionRead<PartitionRequest>> {
         self.session.take_changed()
     }
 }
@@ -237,13 +241,13 @@ impl Fetch {
         request: &FetchRequest,
         requested: Vec<PartitionRequest>,
     ) -> Result<ReadSet<Fetch>, ErrorCode> {
-        let entries = self.resolve(requested);
+        let reads = self.resolve(requested);
         let isolation = match (self.follower, request.isolation_level) {
             (Some(_), 0 | 1) => Isolation::LogEnd,
             (None, 0) => Isolation::ReadUncommitted,
             (None, 1) => Isolation::ReadCommitted,
             // An invalid level is an error only if there is a partition to read.
-            _ if entries.is_empty() => Isolation::ReadUncommitted,
+            _ if reads.is_empty() => Isolation::ReadUncommitted,
             _ => return Err(ErrorCode::UnknownServerError),
         };
         // Kafka compares the topic of each partition with the previous one, by name if that one has no id. It fails if
@@ -252,12 +256,12 @@ impl Fetch {
         if before_last.any(|response| response.requested.topic.id() == Some(Uuid::ZERO)) {
             return Err(ErrorCode::UnknownServerError);
         }
-        let quota = self.quota_bytes(&entries);
+        let quota = self.quota_bytes(&reads);
         self.has_quota = quota.is_some();
         let allowed = self.broker.config.fetch_bytes_max.min(quota.unwrap_or(u64::MAX));
         let bytes_max = u64::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let bytes_min = u64::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
-        Ok(ReadSet::new(entries, self.session.idle(), isolation, Budget { bytes_min, bytes_max }))
+        Ok(ReadSet::new(reads, self.session.idle(), isolation, Budget { bytes_min, bytes_max }))
     }
 
     /// `remote.fetch.max.wait.ms`: how long a fetch waits for a download at least.
@@ -269,8 +273,8 @@ impl Fetch {
     }
 
     /// Finds the local replicas. Partitions that are unknown or not authorized go to `refused`.
-    fn resolve(&mut self, requested: Vec<PartitionRequest>) -> Vec<Entry<PartitionRequest>> {
-        let mut entries = Vec::with_capacity(requested.len());
+    fn resolve(&mut self, requested: Vec<PartitionRequest>) -> Vec<PartitionRead<PartitionRequest>> {
+        let mut reads = Vec::with_capacity(requested.len());
         let mut last: Option<(TopicRef, Result<Arc<Topic>, ErrorCode>)> = None;
         for wanted in requested {
             let topic = match &last {
@@ -281,7 +285,7 @@ impl Fetch {
             match topic {
                 Ok(topic) if topic.partition(wanted.partition).is_some() => {
                     let partition = self.partition(&topic, &wanted);
-                    entries.push(Entry { request: wanted, partition });
+                    reads.push(PartitionRead { request: wanted, partition });
                 }
                 Ok(_) => self.refuse(wanted, ErrorCode::UnknownTopicOrPartition),
                 Err(error) => self.refuse(wanted, error),
@@ -291,7 +295,7 @@ impl Fetch {
             // Kafka resolves a consumer's topic ids first, so these errors come first (`handleFetchRequest`).
             self.refused.sort_by_key(|response| response.data.error_code != ErrorCode::UnknownTopicId.code());
         }
-        entries
+        reads
     }
 
     fn topic(&self, topic: &TopicRef) -> Result<Arc<Topic>, ErrorCode> {
@@ -376,7 +380,8 @@ impl Fetch {
                 if let (ReadError::OutOfRange, Some((follower, _))) = (&error, self.follower)
                     && partition.is_newly_ahead(follower, request.offset, requested.last_fetched_epoch)
                 {
-                    let (topic, index) = (&partition.topic, partition.id.partition);
+                    let topic = &partition.topic;
+                    let index = partition.id.partition;
                     logging::warn!(%topic, index, follower, offset = %request.offset, "follower is ahead of the leader's log");
                 }
                 Err(error.code())

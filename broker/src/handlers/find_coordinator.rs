@@ -43,7 +43,9 @@ pub async fn handle(
             GROUP | TRANSACTION | SHARE => "",
             _ => "unknown coordinator type",
         };
-        let (key, error_code, error_message) = (key.clone(), error.code(), Some(Str::from_static(words)));
+        let key = key.clone();
+        let error_code = error.code();
+        let error_message = Some(Str::from_static(words));
         Coordinator { key, node_id, host, port, error_code, error_message, ..Default::default() }
     };
     if cx.version >= 4 {

@@ -61,7 +61,8 @@ async fn handle_here(
     cx: Context,
     mut request: ListOffsetsRequest,
 ) -> Reply<ListOffsetsResponse> {
-    let (mut denied, is_relayed) = (Vec::new(), relay::is_relayed(&broker, &cx));
+    let mut denied = Vec::new();
+    let is_relayed = relay::is_relayed(&broker, &cx);
     request.topics.retain(|topic| {
         let is_allowed = is_relayed || cx.allowed(Operation::Describe, Resource::topic(&topic.name));
         denied.extend((!is_allowed).then(|| refused_topic(topic, ErrorCode::TopicAuthorizationFailed)));
@@ -95,7 +96,8 @@ async fn handle_here(
     }
     Reply::later(async move {
         let limit = remote_wait(&broker, request.timeout_ms);
-        let (broker, version) = (&*broker, cx.version);
+        let broker = &*broker;
+        let version = cx.version;
         let lookups = remote
             .into_iter()
             .map(|(place, lookup)| async move { (place, lookup.run(broker, version).await) });
@@ -129,7 +131,8 @@ async fn find_all(
         }
     }
     // A repeated partition gets one error, and a repeated topic appears once in the response.
-    let (mut places, mut remote) = (BTreeMap::new(), Vec::new());
+    let mut places = BTreeMap::new();
+    let mut remote = Vec::new();
     for topic in &request.topics {
         for requested in &topic.partitions {
             let Some(count) = counts.remove(&(&topic.name, requested.partition_index)) else { continue };
@@ -168,7 +171,8 @@ fn remote_wait(broker: &Broker, timeout_ms: i32) -> Duration {
 }
 
 fn refused(requested: &ListOffsetsPartition, error: ErrorCode) -> ListOffsetsPartitionResponse {
-    let (partition_index, error_code) = (requested.partition_index, error.code());
+    let partition_index = requested.partition_index;
+    let error_code = error.code();
     ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() }
 }
 

@@ -186,7 +186,8 @@ fn topic_response(
     requested: &OffsetCommitRequestTopic,
     partitions: Vec<OffsetCommitResponsePartition>,
 ) -> OffsetCommitResponseTopic {
-    let (name, topic_id) = (requested.name.clone(), requested.topic_id);
+    let name = requested.name.clone();
+    let topic_id = requested.topic_id;
     OffsetCommitResponseTopic { name, topic_id, partitions, ..Default::default() }
 }
 

@@ -76,7 +76,8 @@ fn start_group(
     require_stable: bool,
     is_only_group: bool,
 ) -> PendingGroup {
-    let (mut refused, mut submitted) = (Vec::new(), Vec::new());
+    let mut refused = Vec::new();
+    let mut submitted = Vec::new();
     // Brokers need the offsets of deliveries for retention, and may have no permission except ClusterAction.
     let is_for_retention =
         security::is_from_broker(cx) && group.group_id.starts_with(&deliveries::group_of(""));
@@ -210,7 +211,8 @@ async fn group_response(cx: &Context, image: &Image, waiting: PendingGroup) -> O
 fn all_topics(cx: &Context, image: &Image, fetched: Vec<FetchedOffset>) -> Vec<OffsetFetchResponseTopics> {
     let mut topics: BTreeMap<Str, Vec<OffsetFetchResponsePartitions>> = BTreeMap::new();
     for one in fetched {
-        let ((topic, _), partition) = (one.partition.clone(), partition_response(one));
+        let (topic, _) = one.partition.clone();
+        let partition = partition_response(one);
         topics.entry(topic).or_default().push(partition);
     }
     let mut all = Vec::with_capacity(topics.len());

@@ -72,7 +72,8 @@ async fn find(
     let mut response = EpochEndOffset { partition: requested.partition, ..Default::default() };
     // If the log never had the epoch, both values are -1 and there is no error.
     if let Some((leader_epoch, end_offset)) = end.map_err(|error| error.code())? {
-        (response.leader_epoch, response.end_offset) = (leader_epoch, end_offset.0);
+        response.leader_epoch = leader_epoch;
+        response.end_offset = end_offset.0;
     }
     Ok(response)
 }

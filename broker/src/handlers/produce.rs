@@ -47,7 +47,7 @@ pub(super) use self::carried::serve_entry;
 use self::duplicates::merge_duplicates;
 use self::response::{accepted, explained, failed, pending, topic_response};
 use self::verification::Target;
-use self::waiting::{PendingCommit, Progress, Waiting};
+use self::waiting::{BatchStage, PendingCommit, Waiting};
 use crate::broker::Broker;
 
 /// KIP-516.
@@ -60,7 +60,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
+    let timeout_ms = request.timeout_ms;
+    let received = OnceLock::new();
     let is_stopped = paired::is_stopped(&broker, &cx);
     let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
@@ -124,7 +125,9 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
         let records = topic.partition_data.iter().filter_map(|data| data.records.as_ref());
         records.map(protocol::Records::len).sum::<u64>()
     };
-    let (quotas, limits, now) = (&broker.client_quotas, &image.client_quotas, broker.host.clock().now());
+    let quotas = &broker.client_quotas;
+    let limits = &image.client_quotas;
+    let now = broker.host.clock().now();
     let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, cx.request_bytes.into());
     let topics = request.topic_data.iter().filter_map(|topic| {
         let found = broker.resolve(image, cx.version >= NAMES_TOPICS_BY_ID_FROM, &topic.name, topic.topic_id);
@@ -191,7 +194,7 @@ impl Produce<'_> {
                     CommitWait::Ready(Commit::Reached) if !partition.lacks_replicas(&settings) => {
                         return Ok(response);
                     }
-                    commit => (response, Progress::Appended(commit)),
+                    commit => (response, BatchStage::Appended(commit)),
                 }
             }
             // The boxes keep the future of other requests small.
@@ -199,12 +202,12 @@ impl Produce<'_> {
                 let append = Box::pin(self.forward(&source, partition, data, request)).await;
                 (
                     pending(data.index),
-                    Progress::PassedOn(append.map_err(|refusal| explained(data.index, refusal))?),
+                    BatchStage::PassedOn(append.map_err(|refusal| explained(data.index, refusal))?),
                 )
             }
             Route::EntryQueue(transport) => {
                 let append = Box::pin(self.enqueue(target, data, request, transport)).await;
-                (pending(data.index), Progress::PassedOn(append))
+                (pending(data.index), BatchStage::PassedOn(append))
             }
         };
         let min_isr_of = requires_min_isr.then_some(settings);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordination::share_partitions::Session;
+use coordination::share_partitions::ShareSession;
 use coordinator::share_partition::Acknowledgement;
 use protocol::ids::PartitionId;
 use protocol::messages::share_acknowledge_response::{
@@ -36,14 +36,15 @@ pub async fn handle(
             share.acknowledge(id, Acknowledgement::parse(batches, request.is_renew_ack));
         }
     }
-    if request.share_session_epoch == Session::CLOSING_EPOCH {
+    if request.share_session_epoch == ShareSession::CLOSING_EPOCH {
         share.broker.share_partitions.close_session(&share.session);
     }
     Reply::later(respond(share))
 }
 
 async fn respond(mut share: ShareRequest) -> ShareAcknowledgeResponse {
-    let (outcomes, mut leaders) = (share.acknowledged().await, Leaders::new());
+    let outcomes = share.acknowledged().await;
+    let mut leaders = Leaders::new();
     let topics = by_topic(outcomes.into_iter().map(|(id, (error, error_message))| {
         let (leader_id, leader_epoch) = share.current_leader(id, error, &mut leaders);
         let data = PartitionData {

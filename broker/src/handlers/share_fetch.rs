@@ -9,7 +9,7 @@ mod steering;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordination::share_partitions::{Delivered, Fetch, Session, Source};
+use coordination::share_partitions::{Delivered, Fetch, ShareSession, Source};
 use coordinator::share_partition::{Acknowledgement, Demand};
 use metrics::Held;
 use protocol::ids::PartitionId;
@@ -63,7 +63,7 @@ pub async fn handle(
             share.acknowledge(id, Acknowledgement::parse(batches, request.is_renew_ack));
         }
     }
-    let mut partitions = if request.share_session_epoch == Session::CLOSING_EPOCH {
+    let mut partitions = if request.share_session_epoch == ShareSession::CLOSING_EPOCH {
         share.broker.share_partitions.close_session(&share.session);
         Partitions::default()
     } else {
@@ -81,7 +81,9 @@ pub async fn handle(
         if !partitions.refused.is_empty() {
             Box::pin(steering::end(&share.broker, &share.cx, &partitions.refused)).await;
         }
-        let (clock, session, settings) = (share.broker.host.clock(), &*share.session, &*share.settings);
+        let clock = share.broker.host.clock();
+        let session = &*share.session;
+        let settings = &*share.settings;
         Fetch { clock, session, settings, demand, budget, arrived, deadline }
             .run(&mut partitions.sources)
             .await;
@@ -104,7 +106,11 @@ fn has_acknowledgements(request: &ShareFetchRequest) -> bool {
 }
 
 /// Validates the request, and opens or resumes its session.
-fn session(broker: &Broker, cx: &Context, request: &ShareFetchRequest) -> Result<Arc<Session>, ErrorCode> {
+fn session(
+    broker: &Broker,
+    cx: &Context,
+    request: &ShareFetchRequest,
+) -> Result<Arc<ShareSession>, ErrorCode> {
     let member = member(broker, cx, request.group_id.as_ref(), request.member_id.as_ref())?;
     if request.is_renew_ack
         && [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4]
@@ -112,8 +118,8 @@ fn session(broker: &Broker, cx: &Context, request: &ShareFetchRequest) -> Result
         return Err(ErrorCode::InvalidRequest);
     }
     match request.share_session_epoch {
-        Session::OPENING_EPOCH if has_acknowledgements(request) => Err(ErrorCode::InvalidRequest),
-        Session::OPENING_EPOCH => broker.share_partitions.open_session(&member, cx),
+        ShareSession::OPENING_EPOCH if has_acknowledgements(request) => Err(ErrorCode::InvalidRequest),
+        ShareSession::OPENING_EPOCH => broker.share_partitions.open_session(&member, cx),
         epoch => broker.share_partitions.sessions.resume(&member, epoch),
     }
 }
@@ -122,12 +128,14 @@ fn session(broker: &Broker, cx: &Context, request: &ShareFetchRequest) -> Result
 fn resolve(share: &mut ShareRequest, request: &ShareFetchRequest) -> Partitions {
     let epoch = request.share_session_epoch;
     let forgotten =
-        request.forgotten_topics_data.iter().filter(|_| epoch != Session::OPENING_EPOCH).flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|partition| PartitionId { topic_id: topic.topic_id, partition: *partition })
-        });
+        request.forgotten_topics_data.iter().filter(|_| epoch != ShareSession::OPENING_EPOCH).flat_map(
+            |topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| PartitionId { topic_id: topic.topic_id, partition: *partition })
+            },
+        );
     let mut partitions = Partitions::default();
     for (id, is_reported) in share.session.update(requested(request).map(|(id, _)| id), forgotten, epoch) {
         if let Err(error) = share.check_partition(id) {

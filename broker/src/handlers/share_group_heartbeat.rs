@@ -22,7 +22,8 @@ pub async fn handle(
     if let Err(error) = check(&broker, &cx, &request) {
         return Reply::Now(refused(error));
     }
-    let (group, is_joining) = (request.group_id.clone(), request.member_epoch == 0);
+    let group = request.group_id.clone();
+    let is_joining = request.member_epoch == 0;
     let admission = is_joining.then(|| broker.mirrors.admission_for(&group, OffsetKind::Share)).flatten();
     let beat = ShareHeartbeat {
         request,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordination::share_partitions::{Member, PendingWrite, Queue, Session};
+use coordination::share_partitions::{Member, PendingStateWrite, Queue, ShareSession};
 use coordinator::share_partition::{Acknowledgement, DeliverySettings};
 use metadata::{Endpoint, Image};
 use protocol::ids::PartitionId;
@@ -55,19 +55,19 @@ pub(super) struct ShareRequest {
     pub(super) broker: Arc<Broker>,
     pub(super) cx: Context,
     pub(super) image: Arc<Image>,
-    pub(super) session: Arc<Session>,
+    pub(super) session: Arc<ShareSession>,
     pub(super) settings: Arc<DeliverySettings>,
     /// The topic that was authorized last, and the result.
     authorized: Option<(Uuid, bool)>,
     /// The partitions that the request has acknowledged, or tried to.
     outcomes: BTreeMap<PartitionId, Outcome>,
-    writes: Vec<(Arc<Queue>, PendingWrite)>,
+    writes: Vec<(Arc<Queue>, PendingStateWrite)>,
 }
 
 impl ShareRequest {
-    pub(super) fn new(broker: Arc<Broker>, cx: Context, session: Arc<Session>) -> ShareRequest {
-        let (image, settings) =
-            (broker.metadata.current(), broker.share_partitions.settings(&session.member.group_id));
+    pub(super) fn new(broker: Arc<Broker>, cx: Context, session: Arc<ShareSession>) -> ShareRequest {
+        let image = broker.metadata.current();
+        let settings = broker.share_partitions.settings(&session.member.group_id);
         ShareRequest {
             broker,
             cx,

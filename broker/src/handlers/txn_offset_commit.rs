@@ -34,7 +34,8 @@ pub async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> Reply<TxnOffsetCommitResponse> {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let (transactional_id, version) = (request.transactional_id.clone(), cx.version);
+    let transactional_id = request.transactional_id.clone();
+    let version = cx.version;
     let request = as_offset_commit(request);
     if !cx.allowed(Operation::Write, Resource::transactional_id(&transactional_id)) {
         return Reply::Now(response(refused(&request, ErrorCode::TransactionalIdAuthorizationFailed)));
@@ -69,7 +70,8 @@ async fn submit(
     producer: Producer,
     commit: Commit,
 ) -> Result<PendingResponse<Result<Vec<ErrorCode>, ErrorCode>>, ErrorCode> {
-    let (group, adds) = (commit.group.clone(), commit.version >= ADDS_PARTITION_VERSION);
+    let group = commit.group.clone();
+    let adds = commit.version >= ADDS_PARTITION_VERSION;
     check_group_id(&group)?;
     protection::check_transaction(&broker.metadata.current(), &group, transactional_id)
         .map_err(|it| it.code)?;
@@ -121,7 +123,8 @@ fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
             committed_metadata: partition.committed_metadata,
             ..Default::default()
         });
-        let (name, topic_id) = (topic.name, topic.topic_id);
+        let name = topic.name;
+        let topic_id = topic.topic_id;
         OffsetCommitRequestTopic { name, topic_id, partitions: partitions.collect(), ..Default::default() }
     });
     OffsetCommitRequest {
@@ -142,7 +145,8 @@ fn response(response: OffsetCommitResponse) -> TxnOffsetCommitResponse {
             error_code: partition.error_code,
             ..Default::default()
         });
-        let (name, topic_id) = (topic.name, topic.topic_id);
+        let name = topic.name;
+        let topic_id = topic.topic_id;
         TxnOffsetCommitResponseTopic {
             name,
             topic_id,

@@ -155,7 +155,8 @@ impl Progress<'_> {
         header: Option<&[u8]>,
     ) -> Result<(), RecordFault> {
         let framed = Framed::split(data, header)?;
-        let (part, id) = (state.part, framed.id);
+        let part = state.part;
+        let id = framed.id;
         let Some(at) = self.find(state, index, id) else { return Ok(()) };
         let Known { schema: Some(schema), record_name, .. } = &mut state.known[at] else {
             state.accept(id, data, header);

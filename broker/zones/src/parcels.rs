@@ -40,7 +40,7 @@ use wire::client::ClientSecurity;
 
 pub use self::calls::Appender;
 pub use self::holding::Holding;
-use self::holding::{BATCH_OVERHEAD_BYTES, Budget, Reservation};
+use self::holding::{BATCH_OVERHEAD_BYTES, MemoryBudget, Reservation};
 use self::policy::{Policy, RateMeter};
 pub use self::queues::Transaction;
 use self::queues::{ConnectionKey, QueueKey, Queued, Queues, connection_key};
@@ -63,18 +63,18 @@ pub struct Parcels {
     /// The directory of this cluster's parcels in the bucket.
     dir: String,
     holding: Arc<Holding>,
-    queue_budget: Budget,
+    queue_budget: MemoryBudget,
     metrics: Arc<ParcelMetrics>,
     /// Separate connections, because a response waits for the earlier ones.
     to_receivers: Peers,
     to_leaders: Peers,
     pub run_order: RunOrder,
-    state: Mutex<State>,
+    state: Mutex<EntryState>,
     changed: Notify,
     was_used: AtomicBool,
 }
 
-struct State {
+struct EntryState {
     settings: ParcelSettings,
     settings_offset: i64,
     queues: Queues,
@@ -131,19 +131,20 @@ pub struct Submission {
 
 impl Parcels {
     pub fn new(logs: &LocalLogs, holding: Arc<Holding>, security: &Option<ClientSecurity>) -> Arc<Parcels> {
-        let (config, metrics) = (&logs.config, Arc::clone(&holding.metrics));
+        let config = &logs.config;
+        let metrics = Arc::clone(&holding.metrics);
         let settings = ParcelSettings::of(&logs.metadata.current(), &config.server, config.node_id);
         Arc::new(Parcels {
             logs: logs.clone(),
             bucket: config.parcel_bucket.clone().or_else(|| config.bucket.clone()),
             dir: format!("{}/parcels", tiered::Layout::new(logs.log_dirs.cluster_id.as_str()).root()),
             holding,
-            queue_budget: Budget::half_of(settings.memory_bytes, &metrics),
+            queue_budget: MemoryBudget::half_of(settings.memory_bytes, &metrics),
             metrics,
             to_receivers: Peers::for_relays(logs, security.clone()),
             to_leaders: Peers::for_relays(logs, security.clone()),
             run_order: RunOrder::default(),
-            state: Mutex::new(State {
+            state: Mutex::new(EntryState {
                 settings,
                 settings_offset: -1,
                 queues: Queues::new(config.broken),
@@ -179,7 +180,8 @@ impl Parcels {
     pub async fn submit(&self, cx: &Context, submission: Submission) -> oneshot::Receiver<AppendResult> {
         let Submission { partition, batch, transport, conditions, transaction, disconnects_on_error } =
             submission;
-        let (clock, queue) = (self.logs.host.clock(), (connection_key(cx), partition));
+        let clock = self.logs.host.clock();
+        let queue = (connection_key(cx), partition);
         self.was_used.store(true, Ordering::Relaxed);
         let (producer, result) = queues::Producer::new(cx, disconnects_on_error);
         let reserve = self.queue_budget.reserve(batch.size_bytes() + BATCH_OVERHEAD_BYTES);
@@ -204,7 +206,8 @@ impl Parcels {
 
     /// Closes parcels, and starts their uploads and the append calls. It has no timer while the feature is unused.
     pub async fn run(self: Arc<Self>, appender: Appender) {
-        let (host, clock) = (&self.logs.host, self.logs.host.clock());
+        let host = &self.logs.host;
+        let clock = self.logs.host.clock();
         let mut expiry_at: Option<Instant> = None;
         let mut closes_at: Option<Instant> = None;
         loop {
@@ -258,14 +261,15 @@ impl Parcels {
     }
 }
 
-impl State {
+impl EntryState {
     /// Adds a queued batch to the open parcel, unless it is direct. Returns whether `Parcels::run` has new work.
     fn pack(&mut self, contents: Arc<Contents>, transport: Transport, now: Instant) -> bool {
         let Transport::Bucket { receivers, saved_bytes, is_forced } = transport else {
             self.queues.release(&contents, None);
             return true;
         };
-        let (settings, is_first) = (self.settings, self.open.is_none());
+        let settings = self.settings;
+        let is_first = self.open.is_none();
         let open = self.open.get_or_insert_with(|| Parcel {
             closes_at: now + settings.window,
             sections: BTreeMap::new(),

@@ -26,8 +26,8 @@ impl Marker {
     pub(crate) fn append_request(self, settings: Arc<TopicSettings>, now_ms: i64) -> AppendRequest {
         let Marker { producer, is_commit, decided_ms, coordinator_epoch, transaction_version, only_for } =
             self;
-        let (producer, decided_ms) =
-            ((ProducerId(producer.id), producer.epoch), decided_ms.unwrap_or(now_ms));
+        let producer = (ProducerId(producer.id), producer.epoch);
+        let decided_ms = decided_ms.unwrap_or(now_ms);
         AppendRequest {
             batch: decided_transaction_batch(is_commit, producer, coordinator_epoch, decided_ms, now_ms),
             origin: only_for.map_or(Origin::Marker { transaction_version }, Origin::MarkerIfOpen),

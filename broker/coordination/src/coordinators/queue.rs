@@ -59,7 +59,7 @@ enum Status {
     Closed,
 }
 
-struct State<M: Machine> {
+struct QueuedWork<M: Machine> {
     status: Status,
     operations: VecDeque<Work<M>>,
     /// By ticket id.
@@ -68,13 +68,13 @@ struct State<M: Machine> {
 }
 
 pub(super) struct Queue<M: Machine> {
-    state: Mutex<State<M>>,
+    state: Mutex<QueuedWork<M>>,
     changed: Notify,
 }
 
 impl<M: Machine> Queue<M> {
     pub(super) fn new() -> Queue<M> {
-        let state = State {
+        let state = QueuedWork {
             status: Status::Loading,
             operations: VecDeque::new(),
             callers: BTreeMap::new(),

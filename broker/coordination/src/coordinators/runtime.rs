@@ -178,11 +178,13 @@ impl<K: Kind> Coordinator<K> {
         key: &str,
         security: Option<&ClientSecurity>,
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<K> {
-        let (context, shard) = (Arc::clone(&self.context), self.shard_of(key));
+        let context = Arc::clone(&self.context);
+        let shard = self.shard_of(key);
         let peers =
             Arc::clone(self.peers.get_or_init(|| Arc::new(Peers::new(&self.logs, security.cloned()))));
         async move {
-            let (shard, limit) = (shard?, context.settings.commit_timeout);
+            let shard = shard?;
+            let limit = context.settings.commit_timeout;
             let confirmed = context.host.clock().timeout(limit, confirm(&context, &shard, &peers)).await;
             confirmed.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
         }

@@ -58,7 +58,8 @@ pub(super) struct ShardTask<K: Kind> {
 
 impl<K: Kind> ShardTask<K> {
     pub(super) fn spawn(shard: Arc<Shard<K>>, context: &Arc<CoordinatorContext<K>>) {
-        let (host, context) = (&context.host, Arc::clone(context));
+        let host = &context.host;
+        let context = Arc::clone(context);
         let mut is_first = true;
         host.spawn_restarting("coordinator shard", move || {
             if !std::mem::take(&mut is_first) {
@@ -208,8 +209,10 @@ impl<K: Kind> ShardTask<K> {
 
     /// Builds a state machine from the log.
     async fn load(&self) -> Result<Loaded<K>, ErrorCode> {
-        let (context, replica) = (&self.context, &self.shard.partition);
-        let (partition, start) = (replica.id.partition, context.host.clock().now());
+        let context = &self.context;
+        let replica = &self.shard.partition;
+        let partition = replica.id.partition;
+        let start = context.host.clock().now();
         let mut machine = K::new_machine(&context.config, self.batch_bytes_max());
         machine.set_image(context.metadata.current());
         let buffer_bytes = context.settings.load_buffer_bytes;
@@ -229,7 +232,8 @@ impl<K: Kind> ShardTask<K> {
 
     /// Waits until an operation is queued, the deadline is due or the shard is closed, and then for the linger time.
     async fn wait(&self, deadline_ms: Option<i64>) {
-        let (clock, queue) = (self.context.host.clock(), &self.shard.queue);
+        let clock = self.context.host.clock();
+        let queue = &self.shard.queue;
         match deadline_ms.map(|ms| host::Instant::from_start(Duration::from_millis(ms.max(0) as u64))) {
             None => queue.changed().await,
             Some(deadline) if deadline > clock.now() => {
@@ -254,13 +258,16 @@ impl<K: Kind> ShardTask<K> {
         if round.iter().all(|effects| effects.entries.is_empty()) {
             return Ok(());
         }
-        let (settings, bytes_max) = (self.settings(), self.batch_bytes_max());
+        let settings = self.settings();
+        let bytes_max = self.batch_bytes_max();
         let time = self.context.host.clock().bounds();
         let mut options =
             BatchOptions { compression: self.context.settings.compression, ..BatchOptions::default() };
         if let Some(Producer { id, epoch }) = producer {
-            (options.producer_id, options.producer_epoch) = (ProducerId(id), epoch);
-            (options.transactional, options.base_sequence) = (true, 0);
+            options.producer_id = ProducerId(id);
+            options.producer_epoch = epoch;
+            options.transactional = true;
+            options.base_sequence = 0;
         }
         let mut batches: Vec<BatchBuilder> = Vec::new();
         for effects in round {
@@ -315,7 +322,8 @@ impl<K: Kind> ShardTask<K> {
 
     /// Sends the responses when `last_offset` is committed.
     fn respond(&self, responses: Vec<Response>, last_offset: Offset) -> Result<(), ErrorCode> {
-        let (shard, context) = (&self.shard, &self.context);
+        let shard = &self.shard;
+        let context = &self.context;
         if responses.is_empty() {
             return Ok(());
         }
@@ -324,7 +332,8 @@ impl<K: Kind> ShardTask<K> {
             CommitWait::Ready(Commit::Reached) => shard.queue.respond(responses, Ok(())),
             CommitWait::Ready(Commit::Lost) => return Err(ErrorCode::NotCoordinator),
             waiting @ CommitWait::Waiting(_) => {
-                let (shard, clock) = (Arc::clone(shard), context.host.clock().clone());
+                let shard = Arc::clone(shard);
+                let clock = context.host.clock().clone();
                 let limit = context.settings.commit_timeout;
                 context.host.spawn("coordinator responses", async move {
                     let commit = match clock.timeout(limit, waiting.wait()).await {
@@ -343,7 +352,8 @@ impl<K: Kind> ShardTask<K> {
     /// Performs an action when the entries before it are committed, and queues its result. The wait has no time limit,
     /// because no client retries an action.
     fn start_action(&self, loaded: &Loaded<K>, action: Action<K>) {
-        let (shard, context) = (Arc::clone(&self.shard), Arc::clone(&self.context));
+        let shard = Arc::clone(&self.shard);
+        let context = Arc::clone(&self.context);
         let commit = shard.partition.committed(loaded.last_offset, shard.leader_epoch);
         let mut lifetime = loaded.lifetime.subscribe();
         self.context.host.spawn("coordinator action", async move {

@@ -76,7 +76,8 @@ pub(super) struct Lookups<'a> {
 
 impl<'a> Lookups<'a> {
     pub(super) fn new(group_lag: &'a GroupLag, timeout: Duration) -> Lookups<'a> {
-        let (now_ms, left) = (group_lag.logs.host.clock().wall_ms(), bounds::GROUP_LAG_LOOK_UPS_MAX);
+        let now_ms = group_lag.logs.host.clock().wall_ms();
+        let left = bounds::GROUP_LAG_LOOK_UPS_MAX;
         Lookups {
             group_lag,
             now_ms,
@@ -116,8 +117,8 @@ impl<'a> Lookups<'a> {
         if first_due < untouched_from {
             let first = self.survey(replica, first_due, skips_aborted).await?;
             // A member may still hold a deleted record.
-            (backlog.rest, backlog.has_lost) =
-                (first.rest, backlog.has_lost || (first.has_lost && remainder.is_none()));
+            backlog.rest = first.rest;
+            backlog.has_lost |= first.has_lost && remainder.is_none();
         }
         let records = backlog.records.saturating_add(unfinished).min(reader.offsets_left(offsets));
         Some(Backlog {
@@ -171,8 +172,10 @@ impl<'a> Lookups<'a> {
         survey: &Survey,
         skips_aborted: bool,
     ) -> Walk {
-        let (group_lag, key) = (self.group_lag, (replica.id, skips_aborted));
-        let (clock, stable) = (group_lag.logs.host.clock(), replica.offsets().last_stable.0);
+        let group_lag = self.group_lag;
+        let key = (replica.id, skips_aborted);
+        let clock = group_lag.logs.host.clock();
+        let stable = replica.offsets().last_stable.0;
         let mut walk = Walk::new(offsets);
         loop {
             let began = clock.now();
@@ -186,7 +189,8 @@ impl<'a> Lookups<'a> {
                 next.end = next.end.min(stable);
             }
             let span = self.in_time(replica, replica.count_records(next, skips_aborted)).await;
-            (self.scans, self.scan_time) = (self.scans + 1, self.scan_time + (clock.now() - began));
+            self.scans += 1;
+            self.scan_time += clock.now() - began;
             let Some(span) = span else { return walk };
             let mut memory = group_lag.memory.lock();
             walk.scanned(span, is_stable.then(|| memory.counts.of(key, survey.generation)), began);

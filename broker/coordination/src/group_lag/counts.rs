@@ -89,7 +89,8 @@ impl Walk {
 
     fn add(&mut self, next: Cached, spans: Option<&mut Spans>) {
         let start = std::mem::replace(&mut self.rest.start, next.span.end);
-        (self.records, self.scans) = (self.records + next.span.records, self.scans + next.scans);
+        self.records += next.span.records;
+        self.scans += next.scans;
         if self.records == 0 {
             self.empty_until = next.span.end;
         }
@@ -103,7 +104,8 @@ impl Walk {
         };
         if let Some(last) = previous.and_then(|previous| by_start.get_mut(&previous)).filter(can_merge) {
             last.span = RecordSpan { end: next.span.end, records: last.span.records + next.span.records };
-            (last.scans, self.previous) = (last.scans + next.scans, previous);
+            last.scans += next.scans;
+            self.previous = previous;
         } else if by_start.len() < SPANS_PER_PARTITION_MAX || by_start.contains_key(&start) {
             by_start.insert(start, next);
             self.previous = Some(start);

@@ -2,7 +2,7 @@
 
 use metadata::deliveries::Delivery;
 use protocol::config::duration_ms;
-use replica::replication::holds::Reader;
+use replica::replication::holds::SelectingDelivery;
 
 const INTERVAL_DEFAULT_MS: i64 = 60_000;
 const INTERVAL_MAX_MS: i64 = 3_600_000;
@@ -19,7 +19,7 @@ pub(super) enum Pace {
 }
 
 impl Pace {
-    pub(super) fn of_delivery(reader: &Reader, topic: &str) -> Pace {
+    pub(super) fn of_delivery(reader: &SelectingDelivery, topic: &str) -> Pace {
         if !reader.selection.matches(topic) {
             Pace::OnRequest
         } else if reader.delivery.is_paused() {
@@ -57,7 +57,7 @@ mod tests {
     fn pace(setting: (&str, &str), topic: &str) -> Pace {
         let values = [("topic", "t"), setting].map(|(name, value)| (name.into(), value.into()));
         let delivery = Delivery { name: "d".into(), values: Arc::new(values.into()) };
-        Pace::of_delivery(&Reader { selection: delivery.selection().unwrap(), delivery }, topic)
+        Pace::of_delivery(&SelectingDelivery { selection: delivery.selection().unwrap(), delivery }, topic)
     }
 
     #[test]

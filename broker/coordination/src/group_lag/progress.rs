@@ -135,7 +135,9 @@ impl Progress {
             let mix = |old: f64, new: f64| old + (new - old) * weight;
             self.rates = Some(self.rates.map_or(new, |old| (mix(old.0, new.0), mix(old.1, new.1))));
         }
-        (self.rated_ms, self.committed_then, self.end_then) = (now_ms, committed, end);
+        self.rated_ms = now_ms;
+        self.committed_then = committed;
+        self.end_then = end;
         self.note_peak(now_ms, lag);
     }
 
@@ -153,7 +155,8 @@ impl Progress {
         let period = now_ms / PEAK_MS;
         if period != self.peak_period {
             let former = if period == self.peak_period + 1 { self.peaks.0 } else { 0.0 };
-            (self.peaks, self.peak_period) = ((0.0, former), period);
+            self.peaks = (0.0, former);
+            self.peak_period = period;
         }
         if let Some(Drain::Seconds(seconds)) = self.drain(lag) {
             self.peaks.0 = self.peaks.0.max(seconds);

@@ -36,7 +36,8 @@ fn local(group_lag: &GroupLag, image: &Image, partition: &TopicPartition) -> Opt
 pub(super) async fn fill_in(group_lag: &GroupLag, groups: &mut [GroupLags]) {
     let image = group_lag.logs.metadata.applied();
     let mut elsewhere: BTreeMap<i32, LagQuery> = BTreeMap::new();
-    let (mut lookups, mut visited) = (Lookups::new(group_lag, bounds::METRICS_LOOK_UP_TIMEOUT), 0);
+    let mut lookups = Lookups::new(group_lag, bounds::METRICS_LOOK_UP_TIMEOUT);
+    let mut visited = 0;
     for group in &mut *groups {
         for lag in &mut group.partitions {
             visited += 1;
@@ -68,7 +69,8 @@ pub(super) async fn fill_in(group_lag: &GroupLag, groups: &mut [GroupLags]) {
         if let (None, Some(reader), Some((offsets, backlogs))) =
             (lag.offsets, &lag.reader, response.get(&lag.partition))
         {
-            (lag.offsets, lag.backlog) = (Some(*offsets), backlogs.get(reader).cloned());
+            lag.offsets = Some(*offsets);
+            lag.backlog = backlogs.get(reader).cloned();
         }
     }
 }
@@ -87,8 +89,8 @@ impl GroupLag {
             return;
         }
         // A slow disk must not make the whole response late.
-        let (image, mut lookups) =
-            (self.logs.metadata.current(), Lookups::new(self, bounds::METRICS_LOOK_UP_TIMEOUT / 2));
+        let image = self.logs.metadata.current();
+        let mut lookups = Lookups::new(self, bounds::METRICS_LOOK_UP_TIMEOUT / 2);
         for topic in &mut response.topics {
             let Some(topic_id) = image.topics.id(&topic.name) else { continue };
             for reported in &mut topic.partitions {
@@ -112,10 +114,10 @@ impl Lookups<'_> {
         requested: &ListOffsetsPartition,
         response: &mut ListOffsetsPartitionResponse,
     ) {
-        let (offsets, now_ms) =
-            (Offsets { high_watermark: Offset(response.offset.max(0)), ..replica.offsets() }, self.now_ms);
-        (response.log_start_offset, response.last_stable_offset) =
-            (offsets.log_start.0, offsets.last_stable.0);
+        let offsets = Offsets { high_watermark: Offset(response.offset.max(0)), ..replica.offsets() };
+        let now_ms = self.now_ms;
+        response.log_start_offset = offsets.log_start.0;
+        response.last_stable_offset = offsets.last_stable.0;
         for (index, offset) in
             requested.unread_offsets.iter().take(bounds::GROUP_LAG_LOOK_UPS_MAX).enumerate()
         {
@@ -162,7 +164,8 @@ async fn offsets(
     is_usable: fn(&Arc<Partition>) -> bool,
 ) -> BTreeMap<TopicPartition, Offsets> {
     let image = group_lag.logs.metadata.applied();
-    let (mut known, mut elsewhere) = (BTreeMap::new(), BTreeMap::<i32, LagQuery>::new());
+    let mut known = BTreeMap::new();
+    let mut elsewhere = BTreeMap::<i32, LagQuery>::new();
     for partition in partitions {
         if let Some(replica) = local(group_lag, &image, &partition).filter(is_usable) {
             known.insert(partition, replica.offsets());
@@ -271,7 +274,8 @@ fn backlogs_of(
     response: &ListOffsetsPartitionResponse,
     now_ms: i64,
 ) -> BTreeMap<Reader, Backlog> {
-    let (offsets, known) = (offsets_of(response), |ms: i64| (ms >= 0).then_some(ms));
+    let offsets = offsets_of(response);
+    let known = |ms: i64| (ms >= 0).then_some(ms);
     let backlog = |(index, (reader, times)): (usize, (&Reader, &[i64]))| {
         // An earlier release reports only the times.
         let counted = response.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {

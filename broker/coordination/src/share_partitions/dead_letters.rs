@@ -96,7 +96,8 @@ impl DeadLetterWriter {
         let permits = self.permits(name);
         let _permit = permits.acquire().await;
         self.prepare_topic(name).await?;
-        let (image, config) = (self.logs.metadata.current(), &self.logs.config);
+        let image = self.logs.metadata.current();
+        let config = &self.logs.config;
         let topic = image.topics.by_name(name).ok_or(WriteError::Missing)?;
         if TopicConfigs::new(&image, &config.server, config.node_id, name).value(ENABLE)
             != Value::Boolean(true)

@@ -10,7 +10,7 @@ use replica::partition::read_set::Budget;
 use replica::partition::waiters::Parked;
 
 use super::queue::Request;
-use super::{Delivered, Queue, Session};
+use super::{Delivered, Queue, ShareSession};
 
 /// One partition of a fetch, and its result.
 pub struct Source {
@@ -22,7 +22,7 @@ pub struct Source {
 
 pub struct Fetch<'a> {
     pub clock: &'a Clock,
-    pub session: &'a Session,
+    pub session: &'a ShareSession,
     pub settings: &'a DeliverySettings,
     pub demand: Demand,
     pub budget: Budget,
@@ -41,7 +41,8 @@ impl Fetch<'_> {
             let parked = Parked::new(0);
             let _places: Vec<_> =
                 open(sources).filter_map(|source| source.queue.park(&parked, self.settings)).collect();
-            let (is_last, mut retry_at) = (self.clock.now() >= self.deadline, self.deadline);
+            let is_last = self.clock.now() >= self.deadline;
+            let mut retry_at = self.deadline;
             if is_last || self.has_enough_bytes(sources).await {
                 if self.acquire(sources).await || is_last {
                     return;
@@ -74,7 +75,8 @@ impl Fetch<'_> {
         if self.budget.bytes_min <= 1 || open(sources).next().is_none() {
             return true;
         }
-        let (request, mut bytes) = (self.request(), 0);
+        let request = self.request();
+        let mut bytes = 0;
         for Source { queue, is_new, result } in sources {
             if result.is_ok() && bytes < self.budget.bytes_min {
                 queue.request_lease(&request, *is_new);
@@ -86,7 +88,8 @@ impl Fetch<'_> {
 
     /// Tries each source once. Returns whether the response must be sent now.
     async fn acquire(&self, sources: &mut [Source]) -> bool {
-        let (mut request, mut has_lost_leadership) = (self.request(), false);
+        let mut request = self.request();
+        let mut has_lost_leadership = false;
         // Requesting all leases first lets their writes share requests.
         for source in open(sources) {
             source.queue.request_lease(&request, source.is_new);

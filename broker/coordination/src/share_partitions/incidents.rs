@@ -44,14 +44,17 @@ impl Incidents {
             skipped.iter().map(|offsets| (offsets.start, lost(offsets))).filter(|(_, count)| *count > 0);
         let Some((first_offset, count)) = lost.next() else { return };
         let records = lost.fold(count, |sum, (_, count)| sum.saturating_add(count));
-        let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
+        let group = &queue.key.group_id;
+        let topic = &queue.partition.topic;
+        let partition = queue.key.partition;
         logging::warn!(
             %group, %topic, partition, first_offset, records,
             "records were deleted before a share group had processed them; raise the topic's retention.ms or \
              retention.bytes, and keep weir.share.delivery.delay.ms below the retention"
         );
         self.metrics.lost_records(group, records.unsigned_abs());
-        let (mut losses, now) = (self.losses.lock(), self.clock.now());
+        let mut losses = self.losses.lock();
+        let now = self.clock.now();
         if losses.len() >= LOSSES_MAX {
             losses.retain(|_, (at, _)| now - *at < LOSS_SHOWN_FOR);
         }
@@ -74,13 +77,16 @@ impl Incidents {
 
     /// The broker does not choose a new start offset, because it would either skip or repeat records.
     pub(super) fn state_is_missing(&self, queue: &Queue) {
-        let (mut logged, now) = (self.missing_states.lock(), self.clock.now());
+        let mut logged = self.missing_states.lock();
+        let now = self.clock.now();
         logged.retain(|_, at| now - *at < MISSING_STATE_LOG_INTERVAL);
         if logged.len() >= MISSING_STATES_MAX || logged.contains_key(&queue.key) {
             return;
         }
         logged.insert(queue.key.detached(), now);
-        let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
+        let group = &queue.key.group_id;
+        let topic = &queue.partition.topic;
+        let partition = queue.key.partition;
         logging::warn!(
             %group, %topic, partition,
             "a share group fetches a partition that has no state in __share_group_state; unless the group or its \

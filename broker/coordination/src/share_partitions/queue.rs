@@ -44,7 +44,7 @@ pub struct Queue {
     leader_epoch: i32,
     logs: LocalLogs,
     incidents: Arc<Incidents>,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     /// The error that requests get after the queue was closed.
     closed: OnceLock<ErrorCode>,
     write_due: Notify,
@@ -55,7 +55,7 @@ pub struct Queue {
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     /// None during the load.
     machine: Option<SharePartition>,
     state_epoch: i32,
@@ -74,7 +74,7 @@ struct State {
     may_be_stale: bool,
 }
 
-impl State {
+impl QueueState {
     fn wake_fetches(&mut self) {
         self.fetches.drain(..).filter_map(|fetch| fetch.upgrade()).for_each(|fetch| fetch.wake());
     }
@@ -82,9 +82,9 @@ impl State {
 
 /// The write that makes an acknowledgement durable. None if no write is necessary.
 #[derive(Default)]
-pub struct PendingWrite(Option<oneshot::Receiver<WriteResult>>);
+pub struct PendingStateWrite(Option<oneshot::Receiver<WriteResult>>);
 
-impl PendingWrite {
+impl PendingStateWrite {
     pub async fn wait(self) -> WriteResult {
         let Some(result) = self.0 else { return Ok(()) };
         result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
@@ -153,7 +153,7 @@ impl Queue {
         member_id: &Str,
         acknowledgements: &[Acknowledgement],
         settings: &DeliverySettings,
-    ) -> Result<PendingWrite, AcknowledgeError> {
+    ) -> Result<PendingStateWrite, AcknowledgeError> {
         let mut state = self.state.lock();
         let first = acknowledgements.first().map_or(0, |first| first.offsets.start);
         let machine = state.machine.as_mut().ok_or(AcknowledgeError::NotHeld(first))?;
@@ -163,7 +163,7 @@ impl Queue {
         let (sender, receiver) = must_wait.then(oneshot::channel).unzip();
         state.acknowledgements.extend(sender.filter(|_| !self.is_closed()));
         self.after_change(&mut state, settings);
-        Ok(PendingWrite(receiver))
+        Ok(PendingStateWrite(receiver))
     }
 
     pub(super) fn release_member(&self, member_id: &Str, settings: &DeliverySettings) {
@@ -184,7 +184,7 @@ impl Queue {
     }
 
     /// Wakes the task and the fetches if they have work.
-    fn after_change(&self, state: &mut State, settings: &DeliverySettings) {
+    fn after_change(&self, state: &mut QueueState, settings: &DeliverySettings) {
         let Some(machine) = &state.machine else { return };
         if !machine.is_stored() {
             self.write_due.notify_one();

@@ -14,7 +14,7 @@ pub struct Member {
     pub member_id: Str,
 }
 
-pub struct Session {
+pub struct ShareSession {
     pub member: Member,
     is_closed: watch::Sender<bool>,
     next_epoch: Mutex<i32>,
@@ -29,7 +29,7 @@ struct SessionPartition {
     is_reported: bool,
 }
 
-impl Session {
+impl ShareSession {
     pub const OPENING_EPOCH: i32 = 0;
     pub const CLOSING_EPOCH: i32 = -1;
 
@@ -78,7 +78,7 @@ impl Session {
 
 pub struct Sessions {
     count_max: usize,
-    by_member: Mutex<BTreeMap<Member, Arc<Session>>>,
+    by_member: Mutex<BTreeMap<Member, Arc<ShareSession>>>,
 }
 
 impl Sessions {
@@ -86,7 +86,7 @@ impl Sessions {
         Sessions { count_max, by_member: Mutex::default() }
     }
 
-    pub(super) fn open(&self, member: &Member) -> Result<Arc<Session>, ErrorCode> {
+    pub(super) fn open(&self, member: &Member) -> Result<Arc<ShareSession>, ErrorCode> {
         let mut by_member = self.by_member.lock();
         if let Some(replaced) = by_member.remove(member) {
             replaced.is_closed.send_replace(true);
@@ -94,7 +94,7 @@ impl Sessions {
         if by_member.len() >= self.count_max {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
-        let session = Arc::new(Session {
+        let session = Arc::new(ShareSession {
             member: Member { group_id: member.group_id.detached(), member_id: member.member_id.detached() },
             is_closed: watch::Sender::new(false),
             next_epoch: Mutex::new(1),
@@ -105,12 +105,12 @@ impl Sessions {
     }
 
     /// Finds the session of a request, and checks and advances its epoch.
-    pub fn resume(&self, member: &Member, epoch: i32) -> Result<Arc<Session>, ErrorCode> {
-        if epoch == Session::OPENING_EPOCH {
+    pub fn resume(&self, member: &Member, epoch: i32) -> Result<Arc<ShareSession>, ErrorCode> {
+        if epoch == ShareSession::OPENING_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let session = self.by_member.lock().get(member).cloned().ok_or(ErrorCode::ShareSessionNotFound)?;
-        if epoch != Session::CLOSING_EPOCH {
+        if epoch != ShareSession::CLOSING_EPOCH {
             let mut next_epoch = session.next_epoch.lock();
             if epoch != *next_epoch {
                 return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -121,7 +121,7 @@ impl Sessions {
     }
 
     /// Returns false if the session was already closed or replaced.
-    pub(super) fn close(&self, session: &Session) -> bool {
+    pub(super) fn close(&self, session: &ShareSession) -> bool {
         let mut by_member = self.by_member.lock();
         !session.is_closed.send_replace(true) && by_member.remove(&session.member).is_some()
     }

@@ -87,7 +87,8 @@ impl StateClient {
     }
 
     async fn call(&self, kind: CallKind, key: &ShareKey, arguments: ShareState) -> StateResult {
-        let (call, text) = (StateCall { kind, key: key.clone(), arguments }, key.to_string());
+        let call = StateCall { kind, key: key.clone(), arguments };
+        let text = key.to_string();
         let clock = self.logs.host.clock();
         let attempts = async {
             let mut backoff = Backoff::new(self.logs.host.entropy(), BACKOFF_MIN, BACKOFF_MAX);

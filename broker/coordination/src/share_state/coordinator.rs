@@ -75,7 +75,9 @@ impl Kind for ShareStates {
 impl ShareCoordinator {
     /// Queues the call immediately. `key` is the text form of its key.
     pub fn call(self: &Arc<Self>, key: &str, call: StateCall) -> impl Future<Output = StateResult> + use<> {
-        let (this, kind, start) = (Arc::clone(self), call.kind, self.kind().logs.host.clock().now());
+        let this = Arc::clone(self);
+        let kind = call.kind;
+        let start = self.kind().logs.host.clock().now();
         let confirmation =
             (kind == CallKind::Read).then(|| Box::pin(self.confirmation(key, self.kind().security.as_ref())));
         let pending = match self.initializes_unknown_topic(&call) && self.coordinates(key) {

@@ -35,7 +35,8 @@ fn key_of_each_shard(logs: &LocalLogs) -> Vec<Str> {
 /// Returns the partition and its log start offset, or None if the shard is not available.
 async fn prune(coordinator: &ShareCoordinator, key: &str) -> Option<(i32, i64)> {
     let replica = coordinator.partition(key).ok()?;
-    let (partition, high_watermark) = (replica.id.partition, replica.offsets().high_watermark.0);
+    let partition = replica.id.partition;
+    let high_watermark = replica.offsets().high_watermark.0;
     let clean_up = |ticket| StateOperation::CleanUp { high_watermark, ticket };
     let needed_from = response_of(coordinator.submit(key, clean_up)).await.ok()?;
     if needed_from > replica.offsets().log_start.0 {

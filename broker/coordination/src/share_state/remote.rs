@@ -28,7 +28,7 @@ const QUEUED_CALLS_MAX: usize = 65_536;
 
 /// What the calls of one request have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Route {
+struct CoordinatorRoute {
     broker_id: i32,
     kind: CallKind,
     group_id: Str,
@@ -44,11 +44,11 @@ struct RouteQueue {
 
 /// The routes that have a running sender.
 #[derive(Default)]
-struct Queues(BTreeMap<Route, RouteQueue>);
+struct QueuesByCoordinator(BTreeMap<CoordinatorRoute, RouteQueue>);
 
-impl Queues {
+impl QueuesByCoordinator {
     /// Returns whether the caller must start a sender.
-    fn push(&mut self, route: &Route, call: StateCall, caller: Caller) -> bool {
+    fn push(&mut self, route: &CoordinatorRoute, call: StateCall, caller: Caller) -> bool {
         let queue = self.0.entry(route.clone()).or_default();
         let needs_sender =
             queue.calls.len().is_multiple_of(CALLS_PER_REQUEST_MAX) && queue.senders < REQUESTS_PER_ROUTE_MAX;
@@ -60,7 +60,7 @@ impl Queues {
     }
 
     /// Takes the calls of the next request, and drops abandoned ones. The sender must end if there are none.
-    fn take(&mut self, route: &Route) -> Option<(Vec<StateCall>, Vec<Caller>)> {
+    fn take(&mut self, route: &CoordinatorRoute) -> Option<(Vec<StateCall>, Vec<Caller>)> {
         let queue = self.0.get_mut(route).expect("a route exists while it has a sender");
         let awaited =
             std::iter::from_fn(|| queue.calls.pop_front()).filter(|(_, caller)| !caller.is_closed());
@@ -80,7 +80,7 @@ impl Queues {
 pub(super) struct RemoteCalls {
     host: Host,
     peers: Peers,
-    queues: Mutex<Queues>,
+    queues: Mutex<QueuesByCoordinator>,
 }
 
 impl RemoteCalls {
@@ -90,7 +90,7 @@ impl RemoteCalls {
 
     pub(super) async fn call(self: &Arc<Self>, broker_id: i32, call: StateCall) -> StateResult {
         let (caller, result) = oneshot::channel();
-        let route = Route { broker_id, kind: call.kind, group_id: call.key.group_id.clone() };
+        let route = CoordinatorRoute { broker_id, kind: call.kind, group_id: call.key.group_id.clone() };
         if self.queues.lock().push(&route, call, caller) {
             self.host.spawn("share state requests", Arc::clone(self).send_queued(route));
         }
@@ -98,7 +98,7 @@ impl RemoteCalls {
         result.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 
-    async fn send_queued(self: Arc<Self>, route: Route) {
+    async fn send_queued(self: Arc<Self>, route: CoordinatorRoute) {
         loop {
             let Some((calls, callers)) = self.queues.lock().take(&route) else { return };
             let results = match route.kind {
@@ -115,7 +115,7 @@ impl RemoteCalls {
     }
 
     /// Returns no results if the request fails.
-    async fn send<R: StateRequest>(&self, route: &Route, calls: &[StateCall]) -> Vec<StateResult> {
+    async fn send<R: StateRequest>(&self, route: &CoordinatorRoute, calls: &[StateCall]) -> Vec<StateResult> {
         match self.peers.call(route.broker_id, &R::from_calls(&route.group_id, calls)).await {
             Ok(response) => R::results(&response),
             Err(error) => {
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn calls_share_a_request_while_all_senders_are_busy() {
-        let route = Route { broker_id: 1, kind: CallKind::Write, group_id: "g".into() };
-        let push = |queues: &mut Queues| {
+        let route = CoordinatorRoute { broker_id: 1, kind: CallKind::Write, group_id: "g".into() };
+        let push = |queues: &mut QueuesByCoordinator| {
             let key = ShareKey { group_id: "g".into(), topic_id: Uuid(7), partition: 0 };
             let (caller, result) = oneshot::channel();
             (
@@ -148,8 +148,8 @@ mod tests {
                 result,
             )
         };
-        let take = |queues: &mut Queues| queues.take(&route).map(|(calls, _)| calls.len());
-        let mut queues = Queues::default();
+        let take = |queues: &mut QueuesByCoordinator| queues.take(&route).map(|(calls, _)| calls.len());
+        let mut queues = QueuesByCoordinator::default();
         for _ in 0..REQUESTS_PER_ROUTE_MAX {
             let (needs_sender, _result) = push(&mut queues);
             assert_eq!((needs_sender, take(&mut queues)), (true, Some(1)));

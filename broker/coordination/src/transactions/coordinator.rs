@@ -81,7 +81,8 @@ impl Kind for Transactions {
     async fn act(&self, markers: &Markers, epoch: i32) -> Vec<TopicPartition> {
         self.offset_commits.forget(&markers.transactional_id);
         if markers.is_timed_out {
-            let (transactional_id, producer_id) = (&*markers.transactional_id, markers.producer.id);
+            let transactional_id = &*markers.transactional_id;
+            let producer_id = markers.producer.id;
             logging::info!(
                 transactional_id,
                 producer_id,
@@ -132,7 +133,8 @@ impl TransactionCoordinator {
         partitions: Vec<TopicPartition>,
         addition: Addition,
     ) -> impl Future<Output = Vec<ErrorCode>> + use<> {
-        let (transactional_id, count) = (id.clone(), partitions.len());
+        let transactional_id = id.clone();
+        let count = partitions.len();
         let key = if id.is_empty() { Err(ErrorCode::InvalidRequest) } else { Ok(id) };
         if addition == Addition::VerifyOnly {
             self.kind().offset_commits.verified(id, &partitions);

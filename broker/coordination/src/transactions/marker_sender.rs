@@ -80,7 +80,8 @@ impl MarkerSender {
         let clock = self.writer.logs.host.clock();
         let start = clock.now();
         let mut backoff = Backoff::new(self.writer.logs.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
-        let (mut missing, mut fenced) = (markers.partitions.clone(), Vec::new());
+        let mut missing = markers.partitions.clone();
+        let mut fenced = Vec::new();
         loop {
             let by_leader = self.by_leader(std::mem::take(&mut missing));
             let _held =
@@ -169,7 +170,8 @@ impl MarkerSender {
         error: ErrorCode,
         start: Instant,
     ) -> bool {
-        let (transactional_id, (topic, partition)) = (&*markers.transactional_id, partition);
+        let transactional_id = &*markers.transactional_id;
+        let (topic, partition) = partition;
         match error {
             ErrorCode::None => false,
             // A mirror's copy accepts no transactional batches, so it has nothing to end.

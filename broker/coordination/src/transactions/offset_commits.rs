@@ -54,7 +54,8 @@ impl OffsetCommits {
 
     /// Only the first AddOffsetsToTxn of a transaction counts, because later offsets may need no verification.
     pub fn watch(&self, cx: Context, id: &Str, partition: i32) {
-        let (id, (task, ended)) = (id.detached(), oneshot::channel());
+        let id = id.detached();
+        let (task, ended) = oneshot::channel();
         {
             let mut watches = self.watches.lock();
             if watches.contains_key(&id) {

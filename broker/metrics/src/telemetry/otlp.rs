@@ -155,7 +155,8 @@ fn read_resource_metrics<'a>(
 
 /// Decodes a key and its value. Returns None if the value cannot be a label (lists, maps, bytes).
 fn attribute(bytes: &[u8]) -> Result<Option<(&str, String)>, OtlpError> {
-    let (mut key, mut text) = ("", None);
+    let mut key = "";
+    let mut text = None;
     let mut fields = Fields(bytes);
     while let Some((field, value)) = fields.next()? {
         match field {
@@ -186,7 +187,8 @@ const EXPONENTIAL_HISTOGRAM: u64 = 10;
 const SUMMARY: u64 = 11;
 
 fn read_metric<'a>(bytes: &'a [u8], pushed: &mut Payload<'a>, points_max: usize) -> Result<(), OtlpError> {
-    let (mut name, mut found) = ("", None);
+    let mut name = "";
+    let mut found = None;
     let mut fields = Fields(bytes);
     while let Some((field, value)) = fields.next()? {
         match field {
@@ -199,7 +201,9 @@ fn read_metric<'a>(bytes: &'a [u8], pushed: &mut Payload<'a>, points_max: usize)
     }
     let Some((kind, data)) = found else { return Ok(()) };
     // The temporality may follow the points that it applies to.
-    let (mut points, mut temporality, mut is_monotonic) = (Vec::new(), 0, false);
+    let mut points = Vec::new();
+    let mut temporality = 0;
+    let mut is_monotonic = false;
     let mut fields = Fields(data);
     while let Some((field, value)) = fields.next()? {
         match field {
@@ -238,7 +242,8 @@ fn read_metric<'a>(bytes: &'a [u8], pushed: &mut Payload<'a>, points_max: usize)
 }
 
 fn number_point(bytes: &[u8]) -> Result<Option<(Attributes<'_>, f64)>, OtlpError> {
-    let (mut attributes, mut number) = (Vec::new(), None);
+    let mut attributes = Vec::new();
+    let mut number = None;
     let mut fields = Fields(bytes);
     while let Some((field, value)) = fields.next()? {
         match field {
@@ -257,7 +262,9 @@ fn distribution_point(
     is_histogram: bool,
 ) -> Result<(Attributes<'_>, f64, Option<f64>), OtlpError> {
     let attributes_field = if is_histogram { 9 } else { 7 };
-    let (mut attributes, mut count, mut sum) = (Vec::new(), 0.0, None);
+    let mut attributes = Vec::new();
+    let mut count = 0.0;
+    let mut sum = None;
     let mut fields = Fields(bytes);
     while let Some((field, value)) = fields.next()? {
         match field {

@@ -68,7 +68,8 @@ impl Series {
     }
 
     pub fn expire(&mut self, now_ms: i64) {
-        let (count, bytes) = (&mut self.count, &mut self.bytes);
+        let count = &mut self.count;
+        let bytes = &mut self.bytes;
         self.clients.retain(|_, client| {
             let lives = client.expires_ms > now_ms;
             if !lives {

@@ -7,15 +7,15 @@ use protocol::messages::OffsetCommitValue;
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::CommittedOffset;
 
-use super::{MirrorContext, Offsets};
+use super::{CommittedOffsets, MirrorContext};
 use crate::error::SyncError;
 
 /// The group's local offsets for the same partitions, or for all.
 pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
-    requested: Option<&Offsets>,
-) -> Result<Offsets, SyncError> {
+    requested: Option<&CommittedOffsets>,
+) -> Result<CommittedOffsets, SyncError> {
     let partitions = requested.map(|it| it.keys().cloned().collect());
     let fetch = Fetch { group: group.clone(), member: None, partitions, require_stable: false };
     let pending = context.groups.submit(group, |ticket| GroupOperation::Fetch(fetch, ticket));
@@ -26,7 +26,7 @@ pub(super) async fn here(
     };
     match fetched {
         Ok(fetched) => Ok(fetched.into_iter().filter_map(committed).collect()),
-        Err(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
+        Err(ErrorCode::GroupIdNotFound) => Ok(CommittedOffsets::new()),
         Err(error) => Err(error.into()),
     }
 }
@@ -35,7 +35,7 @@ pub(super) async fn here(
 pub(super) async fn store(
     context: &MirrorContext,
     group: &Str,
-    offsets: &Offsets,
+    offsets: &CommittedOffsets,
 ) -> Result<bool, SyncError> {
     let commit = Commit {
         version: *ApiKey::OffsetCommit.stable_versions().end(),
@@ -65,7 +65,11 @@ pub(super) async fn delete(
         .await?
 }
 
-fn values(image: &Image, offsets: &Offsets, now_ms: i64) -> Vec<(TopicPartition, OffsetCommitValue)> {
+fn values(
+    image: &Image,
+    offsets: &CommittedOffsets,
+    now_ms: i64,
+) -> Vec<(TopicPartition, OffsetCommitValue)> {
     let value = |(partition, committed): (&TopicPartition, &CommittedOffset)| {
         let value = OffsetCommitValue {
             offset: committed.offset,

@@ -8,11 +8,11 @@ use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, CommittedOffset};
 
-use super::{MirrorContext, Offsets};
+use super::{CommittedOffsets, MirrorContext};
 use crate::error::SyncError;
 
 /// A source without share groups has no offsets.
-pub(super) async fn at_source(source: &Cluster, group: &Str) -> Result<Offsets, ClusterError> {
+pub(super) async fn at_source(source: &Cluster, group: &Str) -> Result<CommittedOffsets, ClusterError> {
     let starts = source.share_starts(group).await?;
     Ok(starts.into_iter().filter_map(|(partition, start)| started(partition, start)).collect())
 }
@@ -25,25 +25,25 @@ fn started(partition: TopicPartition, offset: i64) -> Option<(TopicPartition, Co
 pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
-    requested: &Offsets,
-) -> Result<Offsets, SyncError> {
+    requested: &CommittedOffsets,
+) -> Result<CommittedOffsets, SyncError> {
     context.groups.check_serves_shares().map_err(|_| SyncError::NoShareGroups)?;
     let states = context.groups.share_calls().summaries(group, &ids(context, requested)).await;
-    let mut offsets = Offsets::new();
+    let mut offsets = CommittedOffsets::new();
     for (partition, state) in requested.keys().zip(states) {
         offsets.extend(started(partition.clone(), state?.start_offset));
     }
     Ok(offsets)
 }
 
-pub(super) async fn all_here(context: &MirrorContext, group: &Str) -> Result<Offsets, SyncError> {
+pub(super) async fn all_here(context: &MirrorContext, group: &Str) -> Result<CommittedOffsets, SyncError> {
     let ids = context
         .groups
         .submit_share(group, |ticket| ShareOperation::Partitions(group.clone(), ticket))?
         .await?;
     let image = context.metadata.applied();
     let named = |id: &PartitionId| started((image.topics.by_id(id.topic_id)?.name.clone(), id.partition), 0);
-    let known: Offsets = ids.iter().filter_map(named).collect();
+    let known: CommittedOffsets = ids.iter().filter_map(named).collect();
     here(context, group, &known).await
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn delete(
 pub(super) async fn store(
     context: &MirrorContext,
     group: &Str,
-    offsets: &Offsets,
+    offsets: &CommittedOffsets,
 ) -> Result<bool, SyncError> {
     let ids = ids(context, offsets);
     let mut starts = unstarted(context, group, &ids).await?;
@@ -95,7 +95,8 @@ async fn unstarted(
     {
         new.remove(&known.topic_id);
     }
-    let (image, mut offsets) = (context.metadata.applied(), StartOffsets::new());
+    let image = context.metadata.applied();
+    let mut offsets = StartOffsets::new();
     for topic in new.into_iter().filter_map(|id| image.topics.by_id(id)) {
         let partitions =
             (0..topic.partition_count()).map(|partition| PartitionId { topic_id: topic.id, partition });
@@ -105,7 +106,7 @@ async fn unstarted(
 }
 
 /// A topic that was just deleted gets the zero id, which the share coordinator rejects.
-fn ids(context: &MirrorContext, offsets: &Offsets) -> Vec<PartitionId> {
+fn ids(context: &MirrorContext, offsets: &CommittedOffsets) -> Vec<PartitionId> {
     let image = context.metadata.applied();
     let id = |(topic, partition): &TopicPartition| PartitionId {
         topic_id: image.topics.id(topic).unwrap_or_default(),

@@ -45,6 +45,7 @@ pub(super) async fn compare(
     }
     epochs.retain(|(_, start)| *start < tail.offsets.end);
     let common = common_end(primary, &tail.partition, &epochs, tail.offsets.end).await?;
+    assert!(common <= tail.offsets.end, "the common records are in this log");
     if common <= tail.offsets.start {
         return Ok(Some((tail, Offset::ZERO)));
     }

@@ -17,13 +17,13 @@ use super::Standby;
 use crate::MirrorContext;
 use crate::copying::Copying;
 use crate::error::SyncError;
-use crate::groups::{OffsetKind, Offsets};
+use crate::groups::{CommittedOffsets, OffsetKind};
 
 /// Leaves room for clients in the queues of the coordinator.
 const CONCURRENT_GROUPS_MAX: usize = 128;
 
-type Group = (OffsetKind, Offsets);
-type Groups = BTreeMap<Str, Group>;
+type Group = (OffsetKind, CommittedOffsets);
+type OffsetsByGroup = BTreeMap<Str, Group>;
 
 fn own_shards(context: &MirrorContext) -> Shards {
     let image = context.metadata.applied();
@@ -37,7 +37,7 @@ fn has(shards: &Shards, group: &str) -> bool {
 }
 
 /// This broker's groups that belong to `wanted`.
-async fn read(context: &MirrorContext, wanted: &Shards) -> Result<Groups, SyncError> {
+async fn read(context: &MirrorContext, wanted: &Shards) -> Result<OffsetsByGroup, SyncError> {
     let mut listed = Vec::new();
     let shards = context.groups.submit_to_all(|ticket| GroupOperation::List {
         states: Vec::new(),
@@ -49,7 +49,7 @@ async fn read(context: &MirrorContext, wanted: &Shards) -> Result<Groups, SyncEr
         listed
             .extend(groups.filter_map(|it| Some((it.group_id, OffsetKind::of_protocol(&it.protocol_type)?))));
     }
-    let mut groups = Groups::new();
+    let mut groups = OffsetsByGroup::new();
     for some in listed.chunks(CONCURRENT_GROUPS_MAX) {
         let reads: Vec<_> = some.iter().map(|(name, kind)| kind.all_here(context, name)).collect();
         for (offsets, (name, kind)) in join_all(reads).await.into_iter().zip(some) {
@@ -84,7 +84,7 @@ fn encode(image: &Image, (kind, offsets): Group) -> Positions {
 
 /// Leaves out the partitions that are not copied.
 fn decode(image: &Image, mirror: &Mirror, positions: Positions) -> Group {
-    let mut offsets = Offsets::new();
+    let mut offsets = CommittedOffsets::new();
     for (id, partitions) in positions.topics {
         let topic = id.parse().ok().and_then(|id| image.topics.by_id(id));
         let Some(topic) = topic.filter(|it| is_copy(image, mirror, &it.name)) else { continue };
@@ -140,8 +140,8 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
     let GroupPositions { shards, groups } = there?;
     let here = here?;
     let image = context.metadata.applied();
-    let mut wanted: Groups =
-        here.iter().map(|(name, (kind, _))| (name.clone(), (*kind, Offsets::new()))).collect_map();
+    let mut wanted: OffsetsByGroup =
+        here.iter().map(|(name, (kind, _))| (name.clone(), (*kind, CommittedOffsets::new()))).collect_map();
     wanted
         .extend(groups.into_iter().map(|(name, it)| (Str::from(name), decode(&image, &copying.mirror, it))));
     wanted.retain(|name, group| {
@@ -169,7 +169,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
 }
 
 /// Removes the groups that read a partition whose end is unknown, and then fails.
-async fn limit_to_copies(context: &MirrorContext, groups: &mut Groups) -> Result<(), SyncError> {
+async fn limit_to_copies(context: &MirrorContext, groups: &mut OffsetsByGroup) -> Result<(), SyncError> {
     let partitions: BTreeSet<TopicPartition> =
         groups.values().flat_map(|(_, it)| it.keys().cloned()).collect();
     let ends = group_lag::leader_offsets(&context.group_lag, partitions).await;

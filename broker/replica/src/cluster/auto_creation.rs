@@ -76,7 +76,9 @@ impl AutoCreation {
     ) -> Vec<String> {
         let now = self.host.clock().now();
         let failures = self.failures.lock();
-        let (mut due, mut reasons, mut partitions) = (Vec::new(), Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut reasons = Vec::new();
+        let mut partitions = 0;
         for topic in topics.iter().take(STREAMS_TOPICS_MAX) {
             let failure = failures.get(&topic.name);
             reasons.extend(failure.map(|(_, reason)| format!("{} ({reason})", topic.name)));

@@ -19,10 +19,10 @@ use protocol::{Str, Uuid};
 const TOPICS_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub struct DeletedTopics(Mutex<State>);
+pub struct DeletedTopics(Mutex<RecentDeletions>);
 
 #[derive(Debug, Default)]
-struct State {
+struct RecentDeletions {
     order: VecDeque<Uuid>,
     names: BTreeMap<Uuid, Str>,
     /// The last topic of each name.
@@ -54,7 +54,7 @@ impl DeletedTopics {
     }
 }
 
-impl State {
+impl RecentDeletions {
     fn forget_oldest(&mut self) {
         let Some(id) = self.order.pop_front() else { return };
         let Some(name) = self.names.remove(&id) else { return };

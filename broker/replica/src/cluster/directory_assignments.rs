@@ -21,11 +21,11 @@ use tokio::sync::Notify;
 
 use crate::cluster::controller_link::ControllerLink;
 
-type Queue = BTreeMap<PartitionId, Uuid>;
+type UnsentAssignments = BTreeMap<PartitionId, Uuid>;
 
 #[derive(Debug, Default)]
 pub struct DirectoryAssignments {
-    queue: Mutex<Queue>,
+    queue: Mutex<UnsentAssignments>,
     submitted: Notify,
 }
 
@@ -42,7 +42,7 @@ impl DirectoryAssignments {
         loop {
             self.submitted.notified().await;
             loop {
-                let sent: Queue = {
+                let sent: UnsentAssignments = {
                     let queue = self.queue.lock();
                     queue
                         .iter()
@@ -74,7 +74,7 @@ impl DirectoryAssignments {
 
     /// Removes the sent assignments from the queue unless they have changed since. Per-replica errors are final too:
     /// this broker no longer has the replica or its topic.
-    fn settle(&self, sent: &Queue) {
+    fn settle(&self, sent: &UnsentAssignments) {
         self.queue.lock().retain(|id, directory| sent.get(id) != Some(directory));
     }
 }
@@ -84,7 +84,7 @@ fn is_final(response: &AssignReplicasToDirsResponse) -> bool {
     matches!(ErrorCode::from_code(response.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion)
 }
 
-fn request(link: &ControllerLink, sent: &Queue) -> AssignReplicasToDirsRequest {
+fn request(link: &ControllerLink, sent: &UnsentAssignments) -> AssignReplicasToDirsRequest {
     let (broker_id, broker_epoch) = link.registration();
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for (id, directory) in sent {

@@ -213,7 +213,8 @@ impl FreeSpace {
     /// The size up to which a cache of `cached_bytes` may grow without making space low: half of what it could use,
     /// or a small part of the reserve. None before the first measurement.
     pub fn cache_bytes_max(&self, cached_bytes: u64) -> Option<u64> {
-        let (free, reserve) = (self.free_bytes(), self.reserve_bytes());
+        let free = self.free_bytes();
+        let reserve = self.reserve_bytes();
         let usable = free.saturating_add(cached_bytes).saturating_sub(reserve);
         (free > 0).then_some((usable / 2).max(reserve / 8))
     }

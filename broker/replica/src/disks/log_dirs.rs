@@ -110,8 +110,11 @@ impl LogDirs {
                 found => found?,
             },
         };
-        let (mut dirs, mut unusable) = (Vec::new(), Vec::new());
-        let (mut logs, mut copies, mut first_error) = (Vec::new(), Vec::new(), None);
+        let mut dirs = Vec::new();
+        let mut unusable = Vec::new();
+        let mut logs = Vec::new();
+        let mut copies = Vec::new();
+        let mut first_error = None;
         for path in paths {
             let (files, disk, found) = match open(host, path, &cluster_id, node_id).await {
                 Ok(opened) => opened,
@@ -190,7 +193,8 @@ impl LogDirs {
             return;
         }
         let unique = Uuid::from_random(|| host.entropy().u128());
-        let (job_dir, name) = (Arc::clone(dir), topic.clone());
+        let job_dir = Arc::clone(dir);
+        let name = topic.clone();
         match dir.disk.run(move |fs| job_dir.files.mark_stray(fs, &name, partition, unique)).await {
             Ok(Ok(to)) => {
                 let to = to.display().to_string();
@@ -449,7 +453,8 @@ async fn open(
 ) -> Result<(LogDir, Disk, FoundLogs), Error> {
     let disk = host.disk(path);
     let new_id = Uuid::from_random(|| host.entropy().u128());
-    let (path, cluster) = (path.to_owned(), cluster_id.to_owned());
+    let path = path.to_owned();
+    let cluster = cluster_id.to_owned();
     let opened = disk.run_slow(move |fs| -> Result<_, LogDirError> {
         let files = LogDir::open(fs, &path, &cluster, node_id, new_id)?;
         let io = |source| LogDirError::Io { dir: path.clone(), source };

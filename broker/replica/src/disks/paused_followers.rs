@@ -18,11 +18,11 @@ const DISCARDED_BYTES_PER_MS_MAX: u64 = 10_000;
 pub(crate) struct PausedFollowers {
     /// Fetchers take no lock while it is false.
     is_used: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<Pauses>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Pauses {
     until: BTreeMap<PartitionId, Instant>,
     /// The end of the latest pause. Pauses end together, because each attempt restarts the session of its fetcher.
     latest: Instant,
@@ -52,7 +52,7 @@ impl PausedFollowers {
     }
 
     pub(super) fn resume_all(&self) {
-        *self.state.lock() = State::default();
+        *self.state.lock() = Pauses::default();
     }
 }
 

@@ -15,7 +15,8 @@ pub struct RequestedDirs(Mutex<DirsByPartition>);
 impl RequestedDirs {
     /// The last request for a replica wins. At the limit, another entry is dropped and its replica is placed normally.
     pub fn remember(&self, topic: &str, partition: i32, directory_id: Uuid) {
-        let (mut all, key) = (self.0.lock(), (topic.to_owned(), partition));
+        let mut all = self.0.lock();
+        let key = (topic.to_owned(), partition);
         if all.len() >= bounds::REQUESTED_LOG_DIRS_MAX && !all.contains_key(&key) {
             all.pop_first();
         }

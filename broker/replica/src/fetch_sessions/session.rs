@@ -96,7 +96,7 @@ impl TopicRef {
 
 /// Identifies a partition within a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Key {
+pub(super) struct SessionKey {
     topic: TopicKey,
     partition: i32,
 }
@@ -107,13 +107,13 @@ enum TopicKey {
     Id(Uuid),
 }
 
-impl Key {
-    pub(super) fn new(topic: &TopicRef, partition: i32) -> Key {
+impl SessionKey {
+    pub(super) fn new(topic: &TopicRef, partition: i32) -> SessionKey {
         let topic = match topic {
             TopicRef::Name(name) => TopicKey::Name(name.clone()),
             TopicRef::Id(id, _) => TopicKey::Id(*id),
         };
-        Key { topic, partition }
+        SessionKey { topic, partition }
     }
 }
 
@@ -139,7 +139,7 @@ impl CachedPartition {
 }
 
 /// Memory per partition, excluding its name: entry, key, positions and waiter, plus 50% for unused capacity in the maps.
-const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<Key>() + 64) * 3 / 2;
+const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<SessionKey>() + 64) * 3 / 2;
 
 /// The partitions of a session in read order. A partition that returns records moves to the end, so none starves.
 #[derive(Debug)]
@@ -147,7 +147,7 @@ pub(super) struct Session {
     pub(super) epoch: i32,
     pub(super) uses_topic_ids: bool,
     order: BTreeMap<u64, CachedPartition>,
-    places: Map<Key, u64>,
+    places: Map<SessionKey, u64>,
     /// The places of the partitions that are not idle.
     active: BTreeSet<u64>,
     /// The waiter of the idle partitions.
@@ -164,7 +164,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Creates a session after its first response. The client's next request has epoch 1.
-    pub(super) fn new(places: Map<Key, u64>, uses_topic_ids: bool) -> Session {
+    pub(super) fn new(places: Map<SessionKey, u64>, uses_topic_ids: bool) -> Session {
         Session {
             epoch: 1,
             uses_topic_ids,
@@ -200,7 +200,7 @@ impl Session {
 
     /// Applies a request. New partitions go to the end, and existing ones keep their position.
     pub(super) fn update(&mut self, requested: PartitionRequest) {
-        let key = Key::new(&requested.topic, requested.partition);
+        let key = SessionKey::new(&requested.topic, requested.partition);
         match self.places.entry(key) {
             Entry::Occupied(place) => {
                 let cached = self.order.get_mut(place.get()).expect("every place is in the order");
@@ -228,7 +228,7 @@ impl Session {
     }
 
     pub(super) fn forget(&mut self, topic: &TopicRef, partition: i32) {
-        let Some(place) = self.places.remove(&Key::new(topic, partition)) else { return };
+        let Some(place) = self.places.remove(&SessionKey::new(topic, partition)) else { return };
         let cached = self.order.remove(&place).expect("every place is in the order");
         self.active.remove(&place);
         self.bytes -= Session::size_bytes_of(&cached.requested);
@@ -261,7 +261,9 @@ impl Session {
         isolation: Isolation,
         seen: &Offsets,
     ) {
-        let Some(place) = self.places.get(&Key::new(&requested.topic, requested.partition)) else { return };
+        let Some(place) = self.places.get(&SessionKey::new(&requested.topic, requested.partition)) else {
+            return;
+        };
         let cached = self.order.get_mut(place).expect("every place is in the order");
         cached.parked = partition.park((&self.idle, *place as usize), requested.wake(isolation), seen);
         if cached.parked.is_some() {
@@ -290,7 +292,7 @@ impl Session {
 
     /// Records what a full response reported for a partition that `update` added.
     pub(super) fn record_sent(&mut self, requested: &PartitionRequest, response: &PartitionData) {
-        let place = self.places.get(&Key::new(&requested.topic, requested.partition));
+        let place = self.places.get(&SessionKey::new(&requested.topic, requested.partition));
         if let Some(cached) = place.and_then(|place| self.order.get_mut(place)) {
             cached.record_offsets(response);
         }
@@ -303,7 +305,7 @@ impl Session {
         requested: &PartitionRequest,
         response: &PartitionData,
     ) -> bool {
-        let key = Key::new(&requested.topic, requested.partition);
+        let key = SessionKey::new(&requested.topic, requested.partition);
         let Some(place) = self.places.get_mut(&key) else { return false };
         let cached = self.order.get_mut(place).expect("every place is in the order");
         let is_error = response.error_code != ErrorCode::None.code();

@@ -60,7 +60,8 @@ impl Partition {
         bytes_max: u64,
     ) -> Result<Option<FileRegion>, ReplayError> {
         loop {
-            let (partition, disk) = (Arc::clone(self), self.disk());
+            let partition = Arc::clone(self);
+            let disk = self.disk();
             let read = disk.run(move |fs| {
                 let mut log = partition.log();
                 let remote = (from.max(log.log_start_offset()), log.local_log_start_offset());

@@ -128,12 +128,14 @@ impl Partition {
         self: &Arc<Self>,
         request: AppendRequest,
     ) -> Result<(Appended, i32, Option<RequiredFlush>), AppendError> {
-        let (partition, always_flushes) = (Arc::clone(self), request.settings.flush_on_acknowledge);
+        let partition = Arc::clone(self);
+        let always_flushes = request.settings.flush_on_acknowledge;
         let job = move |fs: &Fs| {
             let mut log = partition.log();
             let epoch = partition.state().check_append(&log, partition.id.partition, &request)?;
             let AppendRequest { batch, origin, settings, now_ms, holders, .. } = request;
-            let (bytes, records) = (batch.size_bytes() as u64, batch.header.record_count.max(0) as u64);
+            let bytes = batch.size_bytes() as u64;
+            let records = batch.header.record_count.max(0) as u64;
             let crc = batch.header.crc;
             let batch = LeaderBatch { batch, origin, epoch, timestamp_type: settings.timestamp_type, now_ms };
             let appended = log.append(fs, batch, &settings.log)?;
@@ -160,7 +162,8 @@ impl Partition {
     pub async fn durable_end(self: &Arc<Self>) -> Option<Offset> {
         let partition = Arc::clone(self);
         let job = move |_: &Fs| {
-            let (log, state) = (partition.log(), partition.state());
+            let log = partition.log();
+            let state = partition.state();
             state.check_leader(None).ok().map(|()| (log.log_end_offset(), state.membership.leader_epoch))
         };
         let (end, epoch) = self.run(job).await.ok()??;

@@ -146,7 +146,8 @@ impl Partition {
         writer: Writer,
     ) -> io::Result<Option<(io::Result<CleaningStep>, CleaningStats)>> {
         let mut running = cleaning.take().expect("each step gives it back");
-        let (disk, bytes) = (self.disk(), STEP_BYTES.min(room.spare_bytes(writer)));
+        let disk = self.disk();
+        let bytes = STEP_BYTES.min(room.spare_bytes(writer));
         let written_before = running.output_bytes();
         let stepped = disk.run_in_background(move |fs| {
             let is_full = |step: &io::Result<_>| {

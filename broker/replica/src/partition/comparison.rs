@@ -112,7 +112,8 @@ impl Partition {
         if offsets.is_empty() {
             return Ok(Summary::empty(offsets.start..offsets.start));
         }
-        let (partition, wanted) = (Arc::clone(self), offsets.clone());
+        let partition = Arc::clone(self);
+        let wanted = offsets.clone();
         let scan = move |fs: &Fs| {
             let located = locate(fs, &mut partition.log(), wanted.start, bytes_max);
             let (region, aborts) = located?;
@@ -123,7 +124,8 @@ impl Partition {
         }
         // This read finds the damage, reports it and skips it.
         let range = self.copy_intact(offsets.clone()).await?;
-        let (aborts, mut summary) = (Aborts::new(&range.aborted), Summary::within(&range, &offsets));
+        let aborts = Aborts::new(&range.aborted);
+        let mut summary = Summary::within(&range, &offsets);
         let headers = batches(range.batches).map_while(Result::ok).map(|batch| batch.header);
         summary.entries.extend(headers.filter_map(|header| BatchSum::of(&header, &aborts)));
         Ok(summary)
@@ -135,7 +137,8 @@ impl Partition {
         if offsets.is_empty() {
             return Ok(Summary::empty(offsets.start..offsets.start));
         }
-        let (partition, range) = (Arc::clone(self), self.copy_intact(offsets.clone()).await?);
+        let partition = Arc::clone(self);
+        let range = self.copy_intact(offsets.clone()).await?;
         let summarize = move |_: &Fs| {
             partition.log().release_closed_segment(Offset(offsets.start));
             Summary::of_records(range, &offsets)
@@ -179,7 +182,8 @@ impl Partition {
 
     /// Later records may still be truncated or aborted.
     fn comparable(&self, offsets: Range<i64>) -> Range<i64> {
-        let (own, local_start) = (self.offsets(), self.local_start());
+        let own = self.offsets();
+        let local_start = self.local_start();
         offsets.start.max(own.log_start.0).max(local_start.0)..offsets.end.min(own.last_stable.0)
     }
 }

@@ -195,7 +195,9 @@ impl Partition {
 
     /// Reports that the directory of the log was gone at the start.
     pub fn note_lost_log(&self) {
-        let (topic, partition, place) = (&self.topic, self.id.partition, self.place());
+        let topic = &self.topic;
+        let partition = self.id.partition;
+        let place = self.place();
         logging::error!(%topic, partition, log_dir = %place.log_dir.display(), "the directory of a log with records is gone; the replica starts empty, and only another copy can restore them");
         self.dir_damage().found.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
@@ -222,7 +224,8 @@ impl Partition {
     /// Ends `is_restoring`, because all sources have supplied what they have.
     pub fn end_restoring(&self) {
         let damages = &mut self.state().damages;
-        (damages.restores_until, damages.has_no_copy) = (None, !damages.known.is_empty());
+        damages.restores_until = None;
+        damages.has_no_copy = !damages.known.is_empty();
         if damages.known.is_empty() {
             damages.marked_gaps.clear();
         }
@@ -306,7 +309,8 @@ impl Partition {
 
     fn suspect(&self, offset: i64, bytes: u64) {
         let dir = self.dir_damage();
-        let (mut state, mut suspects) = (self.state(), dir.suspects.lock());
+        let mut state = self.state();
+        let mut suspects = dir.suspects.lock();
         let now = state.context.clock.now();
         let is_recent =
             state.damages.suspected.is_some_and(|(at, since)| at == offset && now - since < RECHECK_AFTER);
@@ -335,7 +339,8 @@ impl Partition {
     /// Runs the check of a slice. Returns false if it finds new damage, so that the slice must be read again.
     pub(super) async fn passes(self: &Arc<Self>, check: Check) -> io::Result<bool> {
         let checked = self.disk().read_slow(move |_| check.run()).await.map_err(io::Error::other)?;
-        let (partition, passes) = (Arc::clone(self), !checked.has_found_damage());
+        let partition = Arc::clone(self);
+        let passes = !checked.has_found_damage();
         let finish = move |_: &Fs| {
             let mut log = partition.log();
             log.finish_check(checked)?;
@@ -366,7 +371,9 @@ impl Partition {
         };
         let (step, corrected) = self.examine(finish).await?;
         if let Some(file) = corrected {
-            let (topic, partition, file) = (&self.topic, self.id.partition, file.display());
+            let topic = &self.topic;
+            let partition = self.id.partition;
+            let file = file.display();
             logging::warn!(%topic, partition, %file, "corrected a damaged transaction index");
             for count in [&self.dir_damage().found, &self.dir_damage().repaired] {
                 count.fetch_add(1, Ordering::Relaxed);
@@ -392,7 +399,8 @@ impl Partition {
         let is_recent =
             checked.is_some_and(|(checked, since)| checked == offsets && now - since < COPY_RECHECK_AFTER);
         let depth = if is_recent { Depth::Headers } else { Depth::Records };
-        let (mut point, Range { start, end }) = (CheckPoint::at(offsets.start.0), offsets);
+        let mut point = CheckPoint::at(offsets.start.0);
+        let Range { start, end } = offsets;
         while point.offset < end.0
             && let Some(step) = self.check(point, CHECK_STEP_BYTES, depth).await?
         {

@@ -84,7 +84,9 @@ impl Partition {
 
     async fn try_to_flush(self: &Arc<Self>, end: Offset, has_finished: bool) -> std::io::Result<()> {
         let gone = std::io::Error::other;
-        let (partition, disk, began) = (Arc::clone(self), self.disk(), self.metrics.now());
+        let partition = Arc::clone(self);
+        let disk = self.disk();
+        let began = self.metrics.now();
         let prepare = move |fs: &Fs| {
             let mut log = partition.log();
             if log.recovery_point() < end {

@@ -112,7 +112,8 @@ impl Partition {
     pub fn position(&self, leader_epoch: i32) -> Option<Position> {
         let state = self.state();
         state.check_follower(leader_epoch).ok()?;
-        let (offset, log_start) = (state.offsets.log_end, state.durable_log_start());
+        let offset = state.offsets.log_end;
+        let log_start = state.durable_log_start();
         let must_flush =
             state.durability.counts_flushed && state.durability.flushed_end < state.offsets.log_end;
         let last_epoch = if state.context.broken.never_truncates { -1 } else { state.last_record_epoch };
@@ -159,7 +160,8 @@ impl Partition {
         if !self.observe_response(&replicated) {
             return Ok(());
         }
-        let (partition, settings) = (Arc::clone(self), Arc::clone(&replicated.settings));
+        let partition = Arc::clone(self);
+        let settings = Arc::clone(&replicated.settings);
         let end = self.run(move |fs| partition.append_fetched(fs, replicated)).await??;
         if let Some((end, flush_due)) = end
             && (flush_due || settings.flush_on_acknowledge)
@@ -200,6 +202,10 @@ impl Partition {
             }
         }
         let mut state = self.state();
+        assert!(
+            state.membership.role != Role::Leader,
+            "the lock of the log keeps a follower from becoming the leader"
+        );
         state.replication.leader_high_watermark = high_watermark;
         let appended = appended.inspect(|appended| {
             state.durability.wants_flush |= appended.is_some_and(|appended| appended.rolled);
@@ -261,7 +267,8 @@ impl Partition {
                     if authority == Authority::UncommittedTail && partition.state().membership.is_eligible {
                         return Err(FollowError::Eligible);
                     }
-                    let (topic, index) = (&partition.topic, partition.id.partition);
+                    let topic = &partition.topic;
+                    let index = partition.id.partition;
                     let high_watermark = log.high_watermark();
                     logging::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }

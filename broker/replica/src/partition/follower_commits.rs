@@ -16,7 +16,7 @@ use super::{Partition, Role};
 /// If a new leader lacks the batch, the high watermark of an idle partition never passes its offset.
 const UNCERTAIN_WAIT_MAX: Duration = Duration::from_secs(1);
 
-enum Progress {
+enum CommitProgress {
     Ended(Commit),
     PassedUnverified,
     /// This replica does not know the epoch of the append yet.
@@ -51,15 +51,15 @@ impl Partition {
     ) -> Commit {
         loop {
             match self.commit_progress(last_offset, leader_epoch) {
-                Progress::Ended(commit) => return commit,
-                Progress::PassedUnverified => break,
-                Progress::Behind(role) => self.leaves(role).await,
-                Progress::Waiting(role, passed) => tokio::select! {
+                CommitProgress::Ended(commit) => return commit,
+                CommitProgress::PassedUnverified => break,
+                CommitProgress::Behind(role) => self.leaves(role).await,
+                CommitProgress::Waiting(role, passed) => tokio::select! {
                     biased;
                     _ = passed => {}
                     () = self.leaves(role) => {}
                 },
-                Progress::Uncertain(passed) => {
+                CommitProgress::Uncertain(passed) => {
                     let clock = self.state().context.clock.clone();
                     if clock.timeout(UNCERTAIN_WAIT_MAX, passed).await.is_err() {
                         return Commit::Lost;
@@ -67,7 +67,8 @@ impl Partition {
                 }
             }
         }
-        let (partition, disk) = (Arc::clone(self), self.disk());
+        let partition = Arc::clone(self);
+        let disk = self.disk();
         let has_batch = disk.read(move |_| {
             let log = partition.log();
             last_offset < log.high_watermark() && log.leader_epoch_of(last_offset) == Some(leader_epoch)
@@ -75,25 +76,26 @@ impl Partition {
         if matches!(has_batch.await, Ok(true)) { Commit::Reached } else { Commit::Lost }
     }
 
-    fn commit_progress(&self, last_offset: Offset, leader_epoch: i32) -> Progress {
+    fn commit_progress(&self, last_offset: Offset, leader_epoch: i32) -> CommitProgress {
         let mut state = self.state();
-        let (role, epoch) = (state.membership.role, state.membership.leader_epoch);
+        let role = state.membership.role;
+        let epoch = state.membership.leader_epoch;
         let is_in_sync = state.membership.isr.contains(&state.membership.node_id);
         if role == Role::None {
-            Progress::Ended(Commit::Lost)
+            CommitProgress::Ended(Commit::Lost)
         } else if epoch < leader_epoch {
-            Progress::Behind((role, epoch))
+            CommitProgress::Behind((role, epoch))
         } else if last_offset >= state.offsets.high_watermark {
             let passed = state.waiters.wait_for_commit(last_offset);
             if is_in_sync && state.membership.has_leader_of(leader_epoch) {
-                Progress::Waiting((role, epoch), passed)
+                CommitProgress::Waiting((role, epoch), passed)
             } else {
-                Progress::Uncertain(passed)
+                CommitProgress::Uncertain(passed)
             }
         } else if (is_in_sync && epoch == leader_epoch) || state.context.broken.acknowledges_in_any_epoch {
-            Progress::Ended(Commit::Reached)
+            CommitProgress::Ended(Commit::Reached)
         } else {
-            Progress::PassedUnverified
+            CommitProgress::PassedUnverified
         }
     }
 }

@@ -98,7 +98,8 @@ impl Followers {
         }
         if fetch.broker_epoch > follower.broker_epoch && follower.broker_epoch >= 0 {
             // The broker restarted, possibly on an older copy of its disk. Commits must not wait for it to catch up.
-            (follower.caught_up, follower.last_fetch) = (None, None);
+            follower.caught_up = None;
+            follower.last_fetch = None;
         }
         if fetch.offset >= leader_end {
             follower.caught_up = Some(now);

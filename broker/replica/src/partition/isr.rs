@@ -44,7 +44,7 @@ pub enum IsrOutcome {
 
 /// The part of [`State`] that tracks the progress of the other replicas.
 #[derive(Debug)]
-pub(super) struct Replication {
+pub(super) struct ReplicaPositions {
     /// `min.insync.replicas`. Nothing is committed while the ISR is smaller.
     pub(super) min_insync_replicas: usize,
     /// On the leader: the positions of the followers.
@@ -57,9 +57,9 @@ pub(super) struct Replication {
     pub(super) read_at: Option<Instant>,
 }
 
-impl Replication {
-    pub(super) fn new(log: &Log) -> Replication {
-        Replication {
+impl ReplicaPositions {
+    pub(super) fn new(log: &Log) -> ReplicaPositions {
+        ReplicaPositions {
             min_insync_replicas: 1,
             followers: Followers::default(),
             epoch_start: log.log_end_offset(),
@@ -142,7 +142,8 @@ impl State {
         if is_alone || self.membership.role != Role::Leader || self.membership.pending.is_some() {
             return None;
         }
-        let (now, lag_max) = (self.context.clock.now(), self.context.lag_max);
+        let now = self.context.clock.now();
+        let lag_max = self.context.lag_max;
         let stays = |id: &i32| {
             let follower = self.replication.followers.get(*id);
             *id == self.membership.node_id
@@ -208,7 +209,8 @@ impl Partition {
             if state.check_leader(expected_epoch(leader_epoch)).is_err() {
                 return Ok(());
             }
-            let (log_end, now) = (state.offsets.log_end, state.context.clock.now());
+            let log_end = state.offsets.log_end;
+            let now = state.context.clock.now();
             let log_start = state.replication.followers.get(fetch.id).map(|follower| follower.log_start);
             if !state.replication.followers.fetched(&fetch, log_end, now) {
                 return Ok(());

@@ -41,7 +41,8 @@ impl Partition {
             ReadLimits { upper: self.leader_offsets()?.readable_end(isolation), bytes_max, at_least_one };
         let skips_aborted = isolation == Isolation::ReadCommitted;
         loop {
-            let (partition, wanted) = (Arc::clone(self), offsets.clone());
+            let partition = Arc::clone(self);
+            let wanted = offsets.clone();
             let list_local = move |fs: &Fs| partition.list_in_log(fs, wanted, limits, skips_aborted);
             match self.disk().read(list_local).await? {
                 Ok(Some(list)) => return Ok(list),
@@ -98,7 +99,8 @@ fn gaps_in(file: &File, listed: &ListedBatch) -> Option<Vec<Range<i64>>> {
     let mut bytes = vec![0; listed.header.size_bytes()];
     file.read_exact_at(&mut bytes, listed.position).ok()?;
     let batch = Batch::read(&Bytes::from(bytes)).ok().filter(|batch| batch.check_crc().is_ok())?;
-    let (mut gaps, mut next) = (Vec::new(), batch.header.base_offset.0);
+    let mut gaps = Vec::new();
+    let mut next = batch.header.base_offset.0;
     for record in batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).ok()? {
         let offset = record.ok()?.offset.0;
         gaps.push(next..offset);

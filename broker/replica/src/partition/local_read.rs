@@ -188,11 +188,13 @@ impl Fetched {
             && let [Chunk::Region(all)] = self.records.chunks()
         {
             let rest = split.ranges.iter().map(|range| {
-                let (position, length) = (all.position + range.start, range.end - range.start);
+                let position = all.position + range.start;
+                let length = range.end - range.start;
                 Chunk::Region(Region { source: Arc::clone(&all.source), position, length })
             });
             self.records = Records::from(rest.collect::<Vec<_>>());
-            (self.references, self.referenced_bytes) = (split.references, split.referenced_bytes);
+            self.references = split.references;
+            self.referenced_bytes = split.referenced_bytes;
         }
     }
 }

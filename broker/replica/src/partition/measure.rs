@@ -116,7 +116,8 @@ impl Partition {
     ) -> Option<RecordSpan> {
         let partition = Arc::clone(self);
         let count = move |fs: &Fs| {
-            let (mut log, Range { start, end }) = (partition.log(), offsets);
+            let mut log = partition.log();
+            let Range { start, end } = offsets;
             if start < log.local_log_start_offset().0 {
                 let end = end.min(log.local_log_start_offset().0);
                 return Some(RecordSpan { end, records: end - start });
@@ -161,7 +162,8 @@ impl Partition {
             let is_compacted = settings.is_some_and(|settings| settings.compacted);
             (settings.and_then(|settings| settings.retention), is_compacted, state.membership.leader_epoch)
         };
-        let (log_start, local_start) = (log.log_start_offset().0, log.local_log_start_offset().0);
+        let log_start = log.log_start_offset().0;
+        let local_start = log.local_log_start_offset().0;
         let gaps = if offset < local_start { log.deleted_gaps(fs) } else { Vec::new() };
         let after_gap =
             |offset: i64| gaps.iter().find(|gap| gap.contains(&offset)).map_or(offset, |gap| gap.end);
@@ -192,7 +194,8 @@ impl Partition {
             let limits = ReadLimits { upper: end, bytes_max, at_least_one: true };
             let list = log.scan_records(fs, Offset(survey.from)..end, limits, skips_aborted).ok()?;
             let Some(ListedBatch { header, appended_ms, .. }) = list.batches.first() else {
-                (survey.from, survey.is_dense) = (list.end.0, false);
+                survey.from = list.end.0;
+                survey.is_dense = false;
                 continue;
             };
             survey.is_dense &= header.base_offset.0 <= survey.from && !header.is_transactional();
@@ -204,7 +207,8 @@ impl Partition {
                 None => None,
             };
             // Clients may write any timestamp. A time before 1970 could overflow a subtraction.
-            let (since_ms, expires_ms) = ((*appended_ms).max(0), expires_ms.map(|at_ms| at_ms.max(0)));
+            let since_ms = (*appended_ms).max(0);
+            let expires_ms = expires_ms.map(|at_ms| at_ms.max(0));
             survey.rest = Some(Rest::Records(Unread { offset: survey.from, since_ms, expires_ms }));
             return Some(survey);
         }

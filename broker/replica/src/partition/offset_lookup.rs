@@ -144,7 +144,8 @@ impl Partition {
             offset,
             leader_epoch: epoch.or(Some(current_epoch)),
         };
-        let (start, local) = (log.log_start_offset(), log.local_log_start_offset());
+        let start = log.log_start_offset();
+        let local = log.local_log_start_offset();
         let copied_end = || {
             let manifest = self.remote().and_then(|remote| remote.manifest());
             let end = manifest.and_then(|manifest| Some(Offset(manifest.segments.last()?.end_offset)));

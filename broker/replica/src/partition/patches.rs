@@ -52,7 +52,8 @@ impl Partition {
     pub async fn copy_from_bucket(self: &Arc<Self>, from: i64) -> Result<IntactRange, RemoteError> {
         let Some(remote) = self.remote().filter(|_| self.is_tiered()) else { return Ok(nothing(from)) };
         let Some((manifest, _)) = remote.load().await? else { return Ok(nothing(from)) };
-        let (start, end) = (from.max(manifest.start()), manifest.end());
+        let start = from.max(manifest.start());
+        let end = manifest.end();
         let limits = ReadLimits { upper: Offset(end), bytes_max: COPY_BYTES, at_least_one: true };
         let slice =
             Box::pin(tiered::wait_for(|| self.read_remote((Offset(start), Offset(end)), limits))).await?;

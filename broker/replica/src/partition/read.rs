@@ -188,7 +188,10 @@ impl Partition {
                 Ok(LocalRead::BelowLocalStart(range)) => {
                     match Box::pin(self.read_bucket(&request, from, &range)).await? {
                         Some(fetched) => return Ok(fetched),
-                        None => from = range.local_start,
+                        None => {
+                            assert!(from < range.local_start, "each repetition reads at a later offset");
+                            from = range.local_start;
+                        }
                     }
                 }
                 Err(ReadError::OutOfRange) if self.may_exist_elsewhere(&request) => {

@@ -23,7 +23,7 @@ use super::{Offsets, ParkGuard, Partition};
 
 /// One partition of a set.
 #[derive(Debug)]
-pub struct Entry<T> {
+pub struct PartitionRead<T> {
     pub request: T,
     /// The local replica, or the reason why there is none.
     pub partition: Result<Arc<Partition>, ErrorCode>,
@@ -70,7 +70,7 @@ pub trait Reader {
 
     fn read(
         &self,
-        entry: &Entry<Self::Request>,
+        wanted: &PartitionRead<Self::Request>,
         limits: Limits,
     ) -> impl Future<Output = Outcome<Self::Response>> + Send;
 
@@ -78,15 +78,15 @@ pub trait Reader {
     fn wake(request: &Self::Request, isolation: Isolation) -> Wake;
 
     /// The idle partitions that have changed. They are no longer idle.
-    fn take_changed(&self) -> Vec<Entry<Self::Request>>;
+    fn take_changed(&self) -> Vec<PartitionRead<Self::Request>>;
 }
 
 /// The partitions of one request, and the latest result for each.
 pub struct ReadSet<R: Reader> {
     isolation: Isolation,
     budget: Budget,
-    entries: Vec<Entry<R::Request>>,
-    /// In the order of `entries`.
+    reads: Vec<PartitionRead<R::Request>>,
+    /// In the order of `reads`.
     outcomes: Vec<Outcome<R::Response>>,
     bytes: u64,
     left_out_bytes: u64,
@@ -96,19 +96,19 @@ pub struct ReadSet<R: Reader> {
 
 impl<R: Reader> ReadSet<R> {
     pub fn new(
-        entries: Vec<Entry<R::Request>>,
+        reads: Vec<PartitionRead<R::Request>>,
         idle: Option<Arc<Parked>>,
         isolation: Isolation,
         budget: Budget,
     ) -> ReadSet<R> {
-        let outcomes = Vec::with_capacity(entries.len());
-        ReadSet { isolation, budget, outcomes, entries, bytes: 0, left_out_bytes: 0, idle }
+        let outcomes = Vec::with_capacity(reads.len());
+        ReadSet { isolation, budget, outcomes, reads, bytes: 0, left_out_bytes: 0, idle }
     }
 
     /// Reads every partition that has no result yet.
     pub async fn read_all(&mut self, reader: &R) {
-        for entry in &self.entries[self.outcomes.len()..] {
-            let outcome = reader.read(entry, self.limits()).await;
+        for wanted in &self.reads[self.outcomes.len()..] {
+            let outcome = reader.read(wanted, self.limits()).await;
             self.bytes += outcome.bytes;
             self.left_out_bytes += outcome.left_out_bytes;
             self.outcomes.push(outcome);
@@ -143,12 +143,12 @@ impl<R: Reader> ReadSet<R> {
             for index in parked.take_moved() {
                 self.bytes -= self.outcomes[index].bytes;
                 self.left_out_bytes -= self.outcomes[index].left_out_bytes;
-                self.outcomes[index] = reader.read(&self.entries[index], self.limits()).await;
+                self.outcomes[index] = reader.read(&self.reads[index], self.limits()).await;
                 self.bytes += self.outcomes[index].bytes;
                 self.left_out_bytes += self.outcomes[index].left_out_bytes;
             }
             if self.idle.is_some() {
-                self.entries.extend(reader.take_changed());
+                self.reads.extend(reader.take_changed());
                 self.read_all(reader).await;
             }
             if woken.is_err() {
@@ -194,12 +194,12 @@ impl<R: Reader> ReadSet<R> {
 
     /// Parks at every partition. A partition that got readable records since its last read wakes the set immediately.
     fn park(&self, parked: &Arc<Parked>) -> Vec<ParkGuard> {
-        let all = self.entries.iter().zip(&self.outcomes).enumerate();
-        let places = all.filter_map(|(index, (entry, outcome))| {
-            let partition = entry.partition.as_ref().ok()?;
+        let all = self.reads.iter().zip(&self.outcomes).enumerate();
+        let places = all.filter_map(|(index, (wanted, outcome))| {
+            let partition = wanted.partition.as_ref().ok()?;
             partition.park(
                 (parked, index),
-                R::wake(&entry.request, self.isolation),
+                R::wake(&wanted.request, self.isolation),
                 outcome.wait_from.as_ref()?,
             )
         });
@@ -218,15 +218,15 @@ impl<R: Reader> ReadSet<R> {
 
     /// Each local replica, with its result.
     pub fn outcomes(&self) -> impl Iterator<Item = (&Arc<Partition>, &Outcome<R::Response>)> {
-        let all = self.entries.iter().zip(&self.outcomes);
-        all.filter_map(|(entry, outcome)| Some((entry.partition.as_ref().ok()?, outcome)))
+        let all = self.reads.iter().zip(&self.outcomes);
+        all.filter_map(|(wanted, outcome)| Some((wanted.partition.as_ref().ok()?, outcome)))
     }
 
     /// The partitions that returned records, with their size.
     pub fn with_records(&self) -> impl Iterator<Item = (&R::Request, &Arc<Partition>, u64)> {
-        let all = self.entries.iter().zip(&self.outcomes).filter(|(_, outcome)| outcome.bytes > 0);
-        all.filter_map(|(entry, outcome)| {
-            Some((&entry.request, entry.partition.as_ref().ok()?, outcome.bytes))
+        let all = self.reads.iter().zip(&self.outcomes).filter(|(_, outcome)| outcome.bytes > 0);
+        all.filter_map(|(wanted, outcome)| {
+            Some((&wanted.request, wanted.partition.as_ref().ok()?, outcome.bytes))
         })
     }
 
@@ -236,16 +236,16 @@ impl<R: Reader> ReadSet<R> {
 
     /// The partitions that returned no records and could wait, with their offsets at that time.
     pub fn without_records(&self) -> impl Iterator<Item = (&R::Request, &Arc<Partition>, &Offsets)> {
-        let all = self.entries.iter().zip(&self.outcomes);
+        let all = self.reads.iter().zip(&self.outcomes);
         all.filter(|(_, outcome)| outcome.bytes == 0 && outcome.download.is_none()).filter_map(
-            |(entry, outcome)| {
-                Some((&entry.request, entry.partition.as_ref().ok()?, outcome.wait_from.as_ref()?))
+            |(wanted, outcome)| {
+                Some((&wanted.request, wanted.partition.as_ref().ok()?, outcome.wait_from.as_ref()?))
             },
         )
     }
 
     /// The request and the response of each partition, in the original order.
     pub fn into_responses(self) -> impl ExactSizeIterator<Item = (R::Request, R::Response)> {
-        self.entries.into_iter().zip(self.outcomes).map(|(entry, outcome)| (entry.request, outcome.response))
+        self.reads.into_iter().zip(self.outcomes).map(|(wanted, outcome)| (wanted.request, outcome.response))
     }
 }

@@ -91,7 +91,8 @@ impl RecentBatches {
     /// Splits the region that begins at `from`, and drops an incomplete last batch. None if the follower holds nothing.
     pub(super) fn split(&self, follower: i32, from: Offset, length: u64) -> Option<Split> {
         let first = self.batches.binary_search_by_key(&from, |batch| batch.offsets.start).ok()?;
-        let (mut split, mut at) = (Split::default(), 0);
+        let mut split = Split::default();
+        let mut at = 0;
         for batch in self.batches.range(first..) {
             let end = at + batch.size_bytes;
             if end > length {

@@ -100,7 +100,9 @@ impl LogCopy {
 
     /// Compares the copy with the log in the same way as a follower's fetch does.
     fn missing(&self, fs: &Fs, log: &mut Log, bytes_max: u64) -> Result<Missing, RelocationError> {
-        let (start, end, own_end) = (log.log_start_offset(), log.log_end_offset(), self.log.log_end_offset());
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
+        let own_end = self.log.log_end_offset();
         if let Some(epoch) = self.log.last_record_epoch() {
             let latest = log.latest_leader_epoch();
             let common = log.end_of_leader_epoch(epoch.min(latest.unwrap_or(-1)));
@@ -183,7 +185,8 @@ impl Partition {
             is_foreign: false,
             clean: false,
         };
-        let (to, disk) = (Arc::clone(to), to.disk.clone());
+        let disk = to.disk.clone();
+        let to = Arc::clone(to);
         let begun = disk.run_slow(move |fs| {
             let log = Log::open(fs, &files, &settings.log, now_ms).map_err(target)?;
             MoveMark::Copying.write(fs, &files.dir).map_err(RelocationError::Target)?;
@@ -329,7 +332,8 @@ impl Partition {
         unique: Uuid,
         now_ms: i64,
     ) -> Result<Log, RelocationError> {
-        let (topic, index) = (&self.topic, self.id.partition);
+        let topic = &self.topic;
+        let index = self.id.partition;
         let io = RelocationError::Target;
         if self.state().tiering().is_some() {
             copy.to.files.mark_tiered(fs).map_err(io)?;

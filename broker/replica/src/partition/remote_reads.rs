@@ -39,7 +39,8 @@ impl Partition {
         (from, local_start): (Offset, Offset),
         job: impl FnOnce(&CachedBlock) -> std::io::Result<(T, Offset)> + Send + 'static,
     ) -> Result<Lookup<Option<T>>, RemoteError> {
-        let (remote, dir) = (self.remote_log()?, self.cache_dir());
+        let remote = self.remote_log()?;
+        let dir = self.cache_dir();
         let block = match remote.block(from, local_start, &dir)? {
             Lookup::Ready(Some(block)) => block,
             Lookup::Ready(None) => return Ok(Lookup::Ready(None)),
@@ -96,7 +97,8 @@ impl Partition {
         (from, local_start): (Offset, Offset),
     ) -> Result<bool, RemoteError> {
         let Some(FileRegion { file, position, length }) = slice.region.clone() else { return Ok(true) };
-        let (remote, dir) = (self.remote_log()?, self.cache_dir());
+        let remote = self.remote_log()?;
+        let dir = self.cache_dir();
         let verify = move |_: &Fs| {
             let mut bytes = vec![0; length as usize];
             file.read_exact_at(&mut bytes, position)?;
@@ -106,7 +108,9 @@ impl Partition {
         };
         let is_intact = dir.disk.read_slow(verify).await??;
         if !is_intact && let Lookup::Ready(Some(block)) = remote.block(from, local_start, &dir)? {
-            let (topic, partition, log_dir) = (&self.topic, self.id.partition, dir.path.display());
+            let topic = &self.topic;
+            let partition = self.id.partition;
+            let log_dir = dir.path.display();
             logging::warn!(%topic, partition, offset = from.0, %log_dir, "cached records of tiered storage are damaged; downloading them again");
             remote.forget_block(&block);
         }

@@ -247,7 +247,8 @@ impl Partition {
     /// Ends the current role if the metadata has another leader epoch. Needs no disk job, so it works while the disk is
     /// stalled. The replica serves no requests until this or newer metadata is applied.
     pub fn suspend(&self, registration: &Registration) {
-        let (registered, mut state) = (&registration.registered, self.state());
+        let registered = &registration.registered;
+        let mut state = self.state();
         if registered.leader_epoch <= state.membership.leader_epoch {
             return;
         }

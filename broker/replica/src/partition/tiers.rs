@@ -107,7 +107,8 @@ impl Tiers {
 
     /// Records that this follower has fetched successfully.
     pub(super) fn has_fetched(&mut self) {
-        (self.redirect, self.is_unverified) = (None, false);
+        self.redirect = None;
+        self.is_unverified = false;
     }
 
     pub(super) fn was_truncated(&mut self, end: Offset) {
@@ -185,7 +186,8 @@ impl Partition {
         let local_bytes = self.measure().log.size_bytes;
         let manifest = self.remote().and_then(|remote| remote.manifest());
         let is_known = manifest.is_some() || !(self.has_remote_records() || self.awaits_manifest());
-        let (manifest, state) = (manifest.unwrap_or_default(), self.state());
+        let manifest = manifest.unwrap_or_default();
+        let state = self.state();
         let undeleted = &manifest.segments
             [..manifest.segments.len() - manifest.segments_from(state.offsets.log_start.0).len()];
         let no_store = self.remote.is_none().then(|| tiered::RemoteError::NoStore.to_string());
@@ -309,8 +311,10 @@ impl Partition {
                 state.tiering().is_some_and(|tiering| tiering.copies && tiering.copy_delay_ms_max.is_some());
             log.keep_append_times_from(has_deadline.then_some(copied_end));
             let tiers = &mut state.tiers;
-            (tiers.uncopied_since_ms, tiers.unsaved_since_ms) = (since_ms, unsaved_since_ms);
-            (tiers.copied_bytes, tiers.uncopied) = (log.size_bytes() - uncopied.bytes, uncopied);
+            tiers.uncopied_since_ms = since_ms;
+            tiers.unsaved_since_ms = unsaved_since_ms;
+            tiers.copied_bytes = log.size_bytes() - uncopied.bytes;
+            tiers.uncopied = uncopied;
             Ok(uncopied)
         })
         .await
@@ -432,7 +436,8 @@ impl Partition {
             }
             let mut state = partition.state();
             state.replication.epoch_start = log.log_end_offset();
-            (state.tiers.awaits_manifest, state.tiers.is_unverified) = (false, false);
+            state.tiers.awaits_manifest = false;
+            state.tiers.is_unverified = false;
             Ok(())
         })
         .await

@@ -100,7 +100,7 @@ impl Parked {
 
 /// A fetch at one of its partitions.
 #[derive(Debug)]
-struct Fetch {
+struct ParkedFetch {
     parked: Arc<Parked>,
     /// The index of this partition in the fetch.
     place: usize,
@@ -110,7 +110,7 @@ struct Fetch {
     beyond: Offset,
 }
 
-impl Fetch {
+impl ParkedFetch {
     fn note(&mut self) {
         if !std::mem::replace(&mut self.is_noted, true) {
             self.parked.note(self.place);
@@ -123,7 +123,7 @@ impl Fetch {
 pub struct Waiters {
     next_id: u64,
     commits: BTreeMap<(Offset, u64), oneshot::Sender<Commit>>,
-    fetches: BTreeMap<u64, Fetch>,
+    fetches: BTreeMap<u64, ParkedFetch>,
 }
 
 impl Waiters {
@@ -152,7 +152,8 @@ impl Waiters {
         beyond: Offset,
     ) -> u64 {
         let id = self.id();
-        let fetch = Fetch { parked: Arc::clone(parked), place, is_noted: false, wake: wake.into(), beyond };
+        let fetch =
+            ParkedFetch { parked: Arc::clone(parked), place, is_noted: false, wake: wake.into(), beyond };
         self.fetches.insert(id, fetch);
         id
     }

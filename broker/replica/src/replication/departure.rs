@@ -31,7 +31,8 @@ impl LocalLogs {
     /// Whether no leader is waiting for this broker to catch up. Replicas that a reassignment is adding have never been
     /// in sync and are ignored.
     pub fn is_in_sync(&self) -> bool {
-        let (image, id) = (self.metadata.applied(), self.config.node_id);
+        let image = self.metadata.applied();
+        let id = self.config.node_id;
         let lags = |p: &Partition| p.has_leader() && !p.isr.contains(&id) && !p.adding.contains(&id);
         !self.registered_partitions(&image).any(|(partition, _)| lags(partition))
     }

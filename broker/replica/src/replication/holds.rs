@@ -27,20 +27,20 @@ pub struct Delivered {
 }
 
 /// A delivery with its topics.
-pub struct Reader {
+pub struct SelectingDelivery {
     pub delivery: Delivery,
     pub selection: Selection,
 }
 
 #[derive(Default)]
-pub struct Holds(Mutex<State>);
+pub struct Holds(Mutex<HoldState>);
 
 #[derive(Default)]
-struct State {
+struct HoldState {
     /// The source of `readers`.
     configs: Arc<Configs>,
     /// By topic. Those with a pattern have the empty name.
-    readers: BTreeMap<Str, Vec<Arc<Reader>>>,
+    readers: BTreeMap<Str, Vec<Arc<SelectingDelivery>>>,
     /// By the name of the delivery.
     delivered: BTreeMap<Str, Delivered>,
 }
@@ -89,7 +89,7 @@ impl Holds {
             .min()
     }
 
-    pub fn readers(&self, image: &Image) -> Vec<Arc<Reader>> {
+    pub fn readers(&self, image: &Image) -> Vec<Arc<SelectingDelivery>> {
         self.state(image).readers.values().flatten().cloned().collect()
     }
 
@@ -100,16 +100,17 @@ impl Holds {
         state.delivered.retain(|name, _| Delivery::named(image, name).is_some());
     }
 
-    fn state(&self, image: &Image) -> MutexGuard<'_, State> {
+    fn state(&self, image: &Image) -> MutexGuard<'_, HoldState> {
         let mut state = self.0.lock();
         if !Arc::ptr_eq(&state.configs, &image.configs) {
             state.configs = Arc::clone(&image.configs);
             let former = std::mem::take(&mut state.readers).into_values().flatten();
-            let mut former: BTreeMap<Str, Arc<Reader>> =
+            let mut former: BTreeMap<Str, Arc<SelectingDelivery>> =
                 former.map(|it| (it.delivery.name.clone(), it)).collect_map();
             for delivery in Delivery::all(image) {
                 let unchanged = former.remove(&delivery.name).filter(|it| it.delivery == delivery);
-                let compile = || Some(Arc::new(Reader { selection: delivery.selection().ok()?, delivery }));
+                let compile =
+                    || Some(Arc::new(SelectingDelivery { selection: delivery.selection().ok()?, delivery }));
                 if let Some(reader) = unchanged.or_else(compile) {
                     let topic = Str::from(reader.selection.topic().unwrap_or_default());
                     state.readers.entry(topic).or_default().push(reader);

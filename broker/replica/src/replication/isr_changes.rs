@@ -25,12 +25,12 @@ use crate::replication::local_logs::LocalLogs;
 /// The partitions of one request to leave ISRs.
 const PARTITIONS_MAX: usize = 1000;
 
-type Queue = BTreeMap<PartitionId, (Arc<Partition>, IsrChange)>;
+type UnsentChanges = BTreeMap<PartitionId, (Arc<Partition>, IsrChange)>;
 
 /// The queue of ISR changes to send to the controller.
 #[derive(Debug)]
 pub struct IsrChanges {
-    queue: Mutex<Queue>,
+    queue: Mutex<UnsentChanges>,
     submitted: Notify,
     metrics: Arc<Replication>,
 }
@@ -68,7 +68,7 @@ impl IsrChanges {
     }
 
     /// Passes the results to the partitions. Returns true if some changes must be retried.
-    async fn settle(&self, changes: Queue, response: Option<AlterPartitionResponse>) -> bool {
+    async fn settle(&self, changes: UnsentChanges, response: Option<AlterPartitionResponse>) -> bool {
         let whole =
             response.as_ref().map_or(ErrorCode::NetworkException, |a| ErrorCode::from_code(a.error_code));
         let reported: BTreeMap<(Uuid, i32), _> = response
@@ -100,7 +100,7 @@ impl IsrChanges {
     }
 }
 
-fn request(link: &ControllerLink, changes: &Queue) -> AlterPartitionRequest {
+fn request(link: &ControllerLink, changes: &UnsentChanges) -> AlterPartitionRequest {
     let (broker_id, broker_epoch) = link.registration();
     let member = |(id, epoch): &(i32, i64)| BrokerState {
         broker_id: *id,
@@ -129,7 +129,8 @@ fn request(link: &ControllerLink, changes: &Queue) -> AlterPartitionRequest {
 
 /// Asks the controller to remove replicas of this broker from their ISRs. The metadata shows the result.
 pub(super) async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec<PartitionId>) {
-    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
+    let image = logs.metadata.current();
+    let (broker_id, broker_epoch) = link.registration();
     let request_for = |id: PartitionId| {
         let registered = image.topics.partition(id.topic_id, id.partition)?;
         let has_other = !logs.other_isr_members(&image, id).is_empty();

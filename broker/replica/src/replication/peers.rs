@@ -81,7 +81,8 @@ impl Peers {
             let version = if R::KEY == ApiKey::Envelope { 0 } else { session.version(R::KEY)?.min(version) };
             session.call_unadvertised(version, request).await
         };
-        let (metadata, clock) = (&self.logs.metadata, self.logs.host.clock());
+        let metadata = &self.logs.metadata;
+        let clock = self.logs.host.clock();
         let is_offline = |image: &Arc<Image>| image.cluster.broker(id).is_none_or(|broker| broker.fenced);
         // Cancellation is safe: the caller must assume after any error that the request may have been handled.
         tokio::select! {

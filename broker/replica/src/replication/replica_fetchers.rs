@@ -66,7 +66,7 @@ pub struct Leader {
 }
 
 /// A leader's broker id, the number of one of its fetchers, and whether the followers of its topics take writes.
-type Key = (i32, u32, bool);
+type FetcherKey = (i32, u32, bool);
 
 struct FetcherTask {
     fetcher: Arc<Fetcher>,
@@ -75,9 +75,9 @@ struct FetcherTask {
 
 #[derive(Default)]
 struct Fetchers {
-    running: BTreeMap<Key, FetcherTask>,
+    running: BTreeMap<FetcherKey, FetcherTask>,
     /// With the leader epoch.
-    assigned: BTreeMap<PartitionId, (Key, i32)>,
+    assigned: BTreeMap<PartitionId, (FetcherKey, i32)>,
     is_stopped: bool,
 }
 
@@ -151,7 +151,7 @@ impl ReplicaFetchers {
         });
     }
 
-    fn assign(&self, fetchers: &mut Fetchers, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
+    fn assign(&self, fetchers: &mut Fetchers, key: FetcherKey, partition: Arc<Partition>, leader_epoch: i32) {
         let running = fetchers.running.entry(key).or_insert_with(|| {
             let fetcher = Arc::new(Fetcher::default());
             FetcherTask { task: self.spawn(&fetcher, key.0), fetcher }
@@ -163,7 +163,8 @@ impl ReplicaFetchers {
     }
 
     fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {
-        let (context, fetcher) = (Arc::clone(&self.context), Arc::clone(fetcher));
+        let context = Arc::clone(&self.context);
+        let fetcher = Arc::clone(fetcher);
         let run = move || {
             let span = logging::debug_span!(parent: None, "replica_fetcher", leader);
             run::run(Arc::clone(&context), Arc::clone(&fetcher), leader).instrument(span)
@@ -197,7 +198,7 @@ impl ReplicaFetchers {
 }
 
 impl Fetchers {
-    fn remove(&mut self, id: PartitionId, key: Key) {
+    fn remove(&mut self, id: PartitionId, key: FetcherKey) {
         self.assigned.remove(&id);
         if let Some(running) = self.running.get(&key) {
             running.fetcher.remove(id);

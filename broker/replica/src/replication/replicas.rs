@@ -103,8 +103,10 @@ impl Replicas {
             (count("remote.log.manager.copier.thread.pool.size"), count("remote.log.reader.threads"));
         let store = |bucket| Arc::new(RemoteStore::new(host, bucket, &log_dirs.cluster_id, transfers));
         let remote = config.bucket.clone().map(store);
-        let (host, server) = (host.clone(), Arc::clone(&config.server));
-        let (node_id, broken) = (config.node_id, config.broken);
+        let host = host.clone();
+        let server = Arc::clone(&config.server);
+        let node_id = config.node_id;
+        let broken = config.broken;
         let directory_assignments = Arc::default();
         Replicas {
             host,
@@ -324,7 +326,8 @@ impl Replicas {
             if openings.is_empty() {
                 return;
             }
-            let (log_dir, logs) = (dir.files.path().display().to_string(), openings.len());
+            let log_dir = dir.files.path().display().to_string();
+            let logs = openings.len();
             if errors[0].kind() == std::io::ErrorKind::StorageFull {
                 logging::warn!(log_dir, logs, "cannot open logs: the disk is full; waiting for free space");
             } else {
@@ -357,10 +360,12 @@ impl Replicas {
             .iter()
             .map(|LogToOpen { assigned, .. }| (assigned.id, self.leader(&assigned.registration)));
         let replicas: Vec<_> = replicas.collect();
-        let (now_ms, context) = (self.host.clock().wall_ms(), self.partition_context());
+        let now_ms = self.host.clock().wall_ms();
+        let context = self.partition_context();
         let unique: Vec<Uuid> =
             openings.iter().map(|_| Uuid::from_random(|| self.host.entropy().u128())).collect();
-        let (job_dir, metrics) = (Arc::clone(dir), Arc::clone(&self.metrics));
+        let job_dir = Arc::clone(dir);
+        let metrics = Arc::clone(&self.metrics);
         let openings = openings.into_iter().zip(unique).collect();
         // Waiting for space would also stop the partitions of the other dirs.
         let is_only_dir = self.log_dirs.all().filter(|dir| dir.is_usable()).count() == 1;
@@ -417,7 +422,9 @@ impl Replicas {
     pub async fn write_checkpoints(self: &Arc<Self>, kinds: &[CheckpointKind]) -> bool {
         let mut are_written = true;
         for dir in self.log_dirs.all().filter(|dir| dir.is_usable()) {
-            let (replicas, job_dir, kinds) = (Arc::clone(self), Arc::clone(dir), kinds.to_vec());
+            let replicas = Arc::clone(self);
+            let job_dir = Arc::clone(dir);
+            let kinds = kinds.to_vec();
             let write = move |fs: &Fs| {
                 let _writing = job_dir.checkpoints.lock();
                 if job_dir.is_released() {
@@ -502,7 +509,8 @@ impl Replicas {
 
 /// Opens or creates a partition's log. First sets aside any log of another topic with the same name.
 fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) -> Result<Log, OpenError> {
-    let (topic, index) = (&opening.assigned.topic, opening.assigned.id.partition);
+    let topic = &opening.assigned.topic;
+    let index = opening.assigned.id.partition;
     let checkpoint = dir.files.checkpoint(topic, index, Some(opening.assigned.id.topic_id));
     let mut files = LogFiles {
         dir: dir.files.partition_dir(topic, index),

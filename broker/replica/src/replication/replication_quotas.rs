@@ -88,7 +88,8 @@ impl ReplicationQuotas {
 impl Throttle {
     /// Creates a throttle without a limit.
     pub fn new(clock: &Clock, window: Duration, windows: usize) -> Throttle {
-        let (clock, bytes_per_second_max) = (clock.clone(), AtomicU64::new(UNLIMITED));
+        let clock = clock.clone();
+        let bytes_per_second_max = AtomicU64::new(UNLIMITED);
         Throttle { clock, bytes_per_second_max, window, windows, moved: Mutex::default() }
     }
 

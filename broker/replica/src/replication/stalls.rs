@@ -60,7 +60,8 @@ pub async fn run(logs: &LocalLogs, link: &ControllerLink, peers: &Peers) {
 }
 
 async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
-    let (clock, path) = (logs.host.clock(), dir.files.path().display());
+    let clock = logs.host.clock();
+    let path = dir.files.path().display();
     let timeout_ms = logs.config.server.long("weir.log.dir.stall.timeout.ms").unsigned_abs();
     dir.disk.set_stall_timeout(Duration::from_millis(timeout_ms));
     loop {

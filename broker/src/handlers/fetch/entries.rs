@@ -23,7 +23,8 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 impl Fetch {
     /// Whether a follower must refuse this consumer. A former entry does, because its consumers would lag with it.
     pub(super) fn needs_leader(&self, partition: &Partition) -> bool {
-        let (config, is_old) = (&self.broker.config, self.cx.version < FOLLOWER_READS_FROM);
+        let config = &self.broker.config;
+        let is_old = self.cx.version < FOLLOWER_READS_FROM;
         if self.is_relayed || !metadata::steering::is_used(&self.image, config.via) {
             return self.is_relayed || is_old;
         }
@@ -61,13 +62,15 @@ impl Fetch {
 
     /// A consumer that has chosen a follower returns to the leader by itself, unless its offset has expired.
     fn relays_records(&self, partition: &Partition, request: &ReadRequest) -> bool {
-        let (config, index) = (&self.broker.config, partition.id.partition);
+        let config = &self.broker.config;
+        let index = partition.id.partition;
         request.offset < partition.offsets().log_start
             || steering::represented_leader(config, &self.image, &partition.topic, index).is_some()
     }
 
     async fn call_leader(&self, partition: &Partition, request: &ReadRequest) -> Option<PartitionData> {
-        let (clock, (role, leader_epoch)) = (self.broker.host.clock(), partition.role_and_epoch());
+        let clock = self.broker.host.clock();
+        let (role, leader_epoch) = partition.role_and_epoch();
         let registered = self.image.topics.partition(partition.id.topic_id, partition.id.partition);
         let leader = registered.filter(|_| role == Role::Follower)?.leader;
         let deadline = *self.relay_deadline.get_or_init(|| clock.now() + LEADER_WAIT_MAX);

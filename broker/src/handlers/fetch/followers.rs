@@ -27,7 +27,8 @@ impl Fetch {
             // Either the metadata does not have this incarnation yet, and its fetches count once it does. Or the epoch
             // is false, and recording it would lock out the real follower.
             if partition.is_newly_unknown(id) {
-                let (topic, index) = (&partition.topic, partition.id.partition);
+                let topic = &partition.topic;
+                let index = partition.id.partition;
                 logging::warn!(%topic, index, follower = id, broker_epoch, "follower fetched with an unknown broker epoch");
             }
             return;
@@ -36,7 +37,8 @@ impl Fetch {
         let is_eligible = registered.zip(in_metadata).is_some_and(|(broker, partition)| {
             (broker_epoch == -1 || broker_epoch == broker.epoch) && partition.may_be_in_sync(broker)
         });
-        let (offset, log_start) = (Offset(requested.fetch_offset), Offset(requested.log_start_offset.max(0)));
+        let offset = Offset(requested.fetch_offset);
+        let log_start = Offset(requested.log_start_offset.max(0));
         let has_records_in_flight = requested.unsent_offset() != Some(offset.0);
         let fetch = FollowerFetch { id, broker_epoch, offset, log_start, is_eligible, has_records_in_flight };
         let submit = |change| self.broker.isr_changes.submit(partition, change);

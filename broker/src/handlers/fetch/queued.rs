@@ -24,10 +24,12 @@ impl Fetch {
         // The session has them.
         (request.topics, request.forgotten_topics_data) = Default::default();
         Reply::later(async move {
-            let (_turn, _held) = (turn, Held::new(&self.broker.metrics.waiting.fetch));
+            let _turn = turn;
+            let _held = Held::new(&self.broker.metrics.waiting.fetch);
             _ = OptionFuture::from(previous).await;
             loop {
-                (self.image, self.refused) = (self.broker.metadata.current(), Vec::new());
+                self.image = self.broker.metadata.current();
+                self.refused = Vec::new();
                 let mut requested = self.session.resume(|id| name_of(&self.image, id));
                 if request.fetches_in_flight == 0 {
                     requested.iter_mut().for_each(|partition| partition.sent = None);

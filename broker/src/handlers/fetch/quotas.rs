@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::Records;
 use replica::fetch_sessions::PartitionRequest;
 use replica::partition::Partition;
-use replica::partition::read_set::{Entry, ReadSet};
+use replica::partition::read_set::{PartitionRead, ReadSet};
 use security::{ClientQuotas, Rate};
 
 use super::Fetch;
@@ -13,11 +13,11 @@ use crate::handlers::consumer_quotas;
 
 impl Fetch {
     /// The size limit that the quotas of a consumer set for its response.
-    pub(super) fn quota_bytes(&self, entries: &[Entry<PartitionRequest>]) -> Option<u64> {
+    pub(super) fn quota_bytes(&self, reads: &[PartitionRead<PartitionRequest>]) -> Option<u64> {
         if self.follower.is_some() || self.is_relayed {
             return None;
         }
-        let topics = entries.iter().filter_map(|entry| Some(&entry.partition.as_ref().ok()?.topic));
+        let topics = reads.iter().filter_map(|wanted| Some(&wanted.partition.as_ref().ok()?.topic));
         consumer_quotas::bytes_max(&self.broker, &self.cx, &self.image, topics)
     }
 
@@ -30,7 +30,8 @@ impl Fetch {
 
     /// Whether replication of this partition counts against the leader's throttle.
     fn is_throttled(&self, partition: &Partition) -> bool {
-        let (broker, index) = (&self.broker, partition.id.partition);
+        let broker = &self.broker;
+        let index = partition.id.partition;
         let settings = || partition.settings(&self.image, &broker.config.server, broker.config.node_id);
         broker.replication_quotas.leader.is_limited() && settings().leader_throttled.contains(index)
     }
@@ -48,7 +49,8 @@ impl Fetch {
     pub(super) fn charge(&self, set: &ReadSet<Fetch>) -> Duration {
         for (partition, outcome) in set.outcomes() {
             let bytes = outcome.bytes;
-            let (config, metrics) = (&self.broker.config, &partition.metrics);
+            let config = &self.broker.config;
+            let metrics = &partition.metrics;
             let Some((follower, _)) = self.follower else {
                 partition.count_consumed(bytes);
                 zones::count_consumed(config, &self.image, &self.cx, None, metrics, bytes);

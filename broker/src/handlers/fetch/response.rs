@@ -168,7 +168,8 @@ pub(super) fn refused_all(request: &FetchRequest, version: i16, error: ErrorCode
         partitions: topic.partitions.iter().map(partition).collect(),
         ..Default::default()
     });
-    let (session_id, responses) = (request.session_id, responses.collect());
+    let session_id = request.session_id;
+    let responses = responses.collect();
     FetchResponse { error_code, session_id, responses, ..Default::default() }
 }
 

@@ -114,7 +114,8 @@ async fn append_run(
         broker.parcels.run_order.end(run, false);
         return vec![failure(ErrorCode::NotLeaderOrFollower, ""); batches.len()];
     };
-    let (mut results, mut flushes) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut flushes = Vec::new();
     for (carried, batch) in run.batches.iter().zip(batches) {
         let (result, flush) = match results.last().is_some_and(fails_later_batches) {
             true => (after_failure(), None),
@@ -138,8 +139,8 @@ async fn append_one(
     carried: &CarriedBatch,
     batch: Batch,
 ) -> (AppendResult, Option<RequiredFlush>) {
-    let (index, settings) =
-        (partition.id.partition, broker.logs.settings(partition, &broker.metadata.current()));
+    let index = partition.id.partition;
+    let settings = broker.logs.settings(partition, &broker.metadata.current());
     let origin = match origin {
         Ok(origin) => *origin,
         Err(refusal) => return (result_of(explained(index, refusal.clone())), None),

@@ -18,7 +18,7 @@ use zones::parcels::{Parcels, Submission, Transaction, Transport, failure};
 use zones::steering;
 
 use super::Produce;
-use super::verification::{Target, Verifier};
+use super::verification::{Target, VerifiedBy};
 use super::waiting::LaterAppend;
 
 impl Produce<'_> {
@@ -46,7 +46,8 @@ impl Produce<'_> {
 
     /// Whether a transactional batch goes to the queue, so that the leader verifies it later.
     pub(super) fn defers_verification(&self, partition: &Partition) -> bool {
-        let (parcels, config) = (&self.broker.parcels, &self.broker.config);
+        let parcels = &self.broker.parcels;
+        let config = &self.broker.config;
         let is_used = self.image.configs.has_via() || config.via != Via::Network;
         (is_used && parcels.is_entry(self.image, partition.id, &self.settings(partition)))
             || (Parcels::are_queued(self.cx) && parcels.has_queue(self.cx, partition.id))
@@ -57,9 +58,11 @@ impl Produce<'_> {
     pub(super) fn transport(&self, target: &Target, request: &AppendRequest) -> Option<Transport> {
         let AppendRequest { batch, settings, .. } = request;
         match target.verifier {
-            Verifier::ThisRequest => None,
-            Verifier::None if self.is_ordinary(settings) && !self.is_left_behind(target, batch) => None,
-            Verifier::None | Verifier::AppendCall { .. } => self.transport_at_entry(target, settings, batch),
+            VerifiedBy::ThisRequest => None,
+            VerifiedBy::None if self.is_ordinary(settings) && !self.is_left_behind(target, batch) => None,
+            VerifiedBy::None | VerifiedBy::AppendCall { .. } => {
+                self.transport_at_entry(target, settings, batch)
+            }
         }
     }
 
@@ -69,7 +72,8 @@ impl Produce<'_> {
         settings: &TopicSettings,
         batch: &Batch,
     ) -> Option<Transport> {
-        let (parcels, id) = (&self.broker.parcels, target.partition.id);
+        let parcels = &self.broker.parcels;
+        let id = target.partition.id;
         if parcels.is_entry(self.image, id, settings) {
             let timeout = if self.is_about_to_move(&target.partition, batch) {
                 Duration::ZERO
@@ -84,7 +88,7 @@ impl Produce<'_> {
                 return Some(transport);
             }
         }
-        (matches!(target.verifier, Verifier::AppendCall { .. })
+        (matches!(target.verifier, VerifiedBy::AppendCall { .. })
             || parcels.has_queue(self.cx, id)
             || self.is_left_behind(target, batch))
         .then_some(Transport::Direct)
@@ -104,14 +108,15 @@ impl Produce<'_> {
             partition.watch_commits();
         }
         let transaction = match &target.verifier {
-            Verifier::AppendCall { transactional_id } => Some(Transaction {
+            VerifiedBy::AppendCall { transactional_id } => Some(Transaction {
                 id: Str::clone(transactional_id),
                 producer: (header.producer_id.0, header.producer_epoch),
                 produce_version: self.cx.version,
             }),
-            Verifier::None | Verifier::ThisRequest => None,
+            VerifiedBy::None | VerifiedBy::ThisRequest => None,
         };
-        let (expected_offset, stream_shard) = (data.expected_offset, data.stream_shard);
+        let expected_offset = data.expected_offset;
+        let stream_shard = data.stream_shard;
         let conditions =
             CarriedBatch { requires_min_isr, expected_offset, stream_shard, ..Default::default() };
         // `paired.rs` explains the second reason.

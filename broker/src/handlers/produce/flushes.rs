@@ -14,13 +14,13 @@ use crate::broker::Broker;
 
 pub(super) const FLUSH_ENDED: &str = "the flush of a produce request has no result";
 
-type Failures = Vec<(ResponseIndex, PartitionProduceResponse)>;
+type FailedFlushes = Vec<(ResponseIndex, PartitionProduceResponse)>;
 
 /// The task continues if the client disconnects, because the high watermark may wait for it.
 pub(super) fn start_flushes(
     broker: &Arc<Broker>,
     flushes: Vec<(ResponseIndex, RequiredFlush)>,
-) -> Task<Failures> {
+) -> Task<FailedFlushes> {
     let running = join_all(flushes.into_iter().map(|(at, flush)| {
         let broker = Arc::clone(broker);
         async move {
@@ -35,7 +35,10 @@ pub(super) fn start_flushes(
 }
 
 /// Puts the failures into the response. Returns false if the task has ended without a result.
-pub(super) async fn wait_for_flushes(response: &mut ProduceResponse, task: Option<Task<Failures>>) -> bool {
+pub(super) async fn wait_for_flushes(
+    response: &mut ProduceResponse,
+    task: Option<Task<FailedFlushes>>,
+) -> bool {
     let Some(task) = task else { return true };
     let Ok(failures) = task.await else { return false };
     for ((topic, partition), failure) in failures {

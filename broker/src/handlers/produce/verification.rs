@@ -33,11 +33,11 @@ pub(super) struct Target {
     pub(super) partition: Arc<Partition>,
     /// How the log checks the batch, or why its verification failed.
     pub(super) origin: Result<Origin, Refusal>,
-    pub(super) verifier: Verifier,
+    pub(super) verifier: VerifiedBy,
 }
 
 /// Where the transaction of a batch is verified.
-pub(super) enum Verifier {
+pub(super) enum VerifiedBy {
     None,
     ThisRequest,
     /// The batch waits in a queue first, and the leader may be another broker.
@@ -48,7 +48,7 @@ pub(super) enum Verifier {
 
 impl Target {
     pub(super) fn new(partition: Arc<Partition>) -> Target {
-        Target { partition, origin: Ok(Origin::Producer), verifier: Verifier::None }
+        Target { partition, origin: Ok(Origin::Producer), verifier: VerifiedBy::None }
     }
 }
 
@@ -65,7 +65,8 @@ impl Produce<'_> {
         transactional_id: &Str,
         request: &ProduceRequest,
     ) -> Vec<Result<Target, Refusal>> {
-        let (mut targets, mut headers) = (Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut headers = Vec::new();
         for topic in &request.topic_data {
             for data in &topic.partition_data {
                 targets.push(self.target(topic, data.index));
@@ -81,9 +82,9 @@ impl Produce<'_> {
             batches.retain_mut(|(target, _)| {
                 let defers = self.defers_verification(&target.partition);
                 target.verifier = if defers {
-                    Verifier::AppendCall { transactional_id: Box::new(transactional_id.detached()) }
+                    VerifiedBy::AppendCall { transactional_id: Box::new(transactional_id.detached()) }
                 } else {
-                    Verifier::ThisRequest
+                    VerifiedBy::ThisRequest
                 };
                 !defers
             });
@@ -104,7 +105,8 @@ pub(super) async fn verify_batches(
     batches: Vec<(&mut Target, BatchHeader)>,
 ) {
     let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else { return };
-    let (adds, verifier) = (version >= ADDS_PARTITIONS_FROM, &broker.verifier);
+    let adds = version >= ADDS_PARTITIONS_FROM;
+    let verifier = &broker.verifier;
     let mut guarded = Vec::new();
     for (target, header) in batches {
         let started = target

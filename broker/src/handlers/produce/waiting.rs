@@ -30,13 +30,13 @@ pub(super) struct Waiting {
 
 pub(super) struct PendingCommit {
     pub(super) at: ResponseIndex,
-    pub(super) progress: Progress,
+    pub(super) progress: BatchStage,
     pub(super) partition: Arc<Partition>,
     /// Set if the ISR must still have `min.insync.replicas` after the commit.
     pub(super) min_isr_of: Option<Arc<TopicSettings>>,
 }
 
-pub(super) enum Progress {
+pub(super) enum BatchStage {
     Appended(CommitWait),
     PassedOn(LaterAppend),
 }
@@ -48,7 +48,7 @@ impl Produce<'_> {
         waiting: Waiting,
     ) -> Reply<ProduceResponse> {
         let Waiting { flushes, commits } = waiting;
-        if commits.iter().any(|commit| matches!(commit.progress, Progress::PassedOn(_))) {
+        if commits.iter().any(|commit| matches!(commit.progress, BatchStage::PassedOn(_))) {
             // A name would keep the whole frame in memory.
             response.responses.iter_mut().for_each(|topic| topic.name = topic.name.detached());
         }
@@ -85,8 +85,8 @@ async fn wait_for_commits(
     for PendingCommit { at, progress, partition, min_isr_of } in commits {
         let reply = &mut response.responses[at.0].partition_responses[at.1];
         let commit = match progress {
-            Progress::Appended(commit) => commit,
-            Progress::PassedOn(append) => {
+            BatchStage::Appended(commit) => commit,
+            BatchStage::PassedOn(append) => {
                 let Ok((reported, commit)) = clock.timeout_at(deadline, append).await else {
                     reply.error_code = ErrorCode::RequestTimedOut.code();
                     continue;

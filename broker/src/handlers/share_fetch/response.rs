@@ -22,7 +22,8 @@ pub(super) fn build(
     acknowledged: BTreeMap<PartitionId, Outcome>,
 ) -> ShareFetchResponse {
     let throttle_time_ms = charge(share, &sources).as_millis() as i32;
-    let (mut partitions, mut leaders) = (BTreeMap::new(), Leaders::new());
+    let mut partitions = BTreeMap::new();
+    let mut leaders = Leaders::new();
     for Source { queue, is_new, result } in sources {
         let id = queue.partition.id;
         match result {
@@ -48,7 +49,8 @@ pub(super) fn build(
     }
     for (id, (error, message)) in acknowledged {
         let data = partitions.entry(id).or_insert_with(|| empty(id));
-        (data.acknowledge_error_code, data.acknowledge_error_message) = (error.code(), message);
+        data.acknowledge_error_code = error.code();
+        data.acknowledge_error_message = message;
     }
     let topic =
         |(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions, ..Default::default() };

@@ -22,7 +22,8 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 /// Waits for the change, so that the response names the leader with its new epoch. After a failure, the consumer's next
 /// request repeats it.
 pub(super) async fn end(broker: &Broker, cx: &Context, refused: &[(PartitionId, Outcome)]) {
-    let (image, config) = (broker.metadata.current(), &broker.config);
+    let image = broker.metadata.current();
+    let config = &broker.config;
     let mut names: BTreeMap<Uuid, Str> = BTreeMap::new();
     for (id, (error, _)) in refused {
         if *error == ErrorCode::NotLeaderOrFollower

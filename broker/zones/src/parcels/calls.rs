@@ -31,7 +31,8 @@ pub(super) struct Call {
 
 /// Each transaction gets its own calls, so that its verification delays no other producer.
 pub(super) fn combine(image: &Image, runs: Vec<Run>) -> Vec<Call> {
-    let (mut open, mut calls) = (BTreeMap::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut calls = Vec::new();
     for run in runs {
         let id = run.batches[0].contents.queue.1;
         let leader = image.topics.partition(id.topic_id, id.partition).map_or(-1, |it| it.leader);
@@ -64,7 +65,8 @@ impl Parcels {
         } else {
             self.call_leader(call.leader, &request).await
         };
-        let (mut state, now) = (self.state.lock(), self.logs.host.clock().now());
+        let mut state = self.state.lock();
+        let now = self.logs.host.clock().now();
         let mut results = results.into_iter();
         for run in call.runs {
             let of_run = results.by_ref().take(run.batches.len()).collect();
@@ -75,13 +77,16 @@ impl Parcels {
 
     fn request(&self, call: &Call) -> EnvelopeRequest {
         let own = self.logs.config.node_id;
-        let (direct_parcel, mut count) = (self.logs.host.entropy().u64() as i64, 0);
+        let direct_parcel = self.logs.host.entropy().u64() as i64;
+        let mut count = 0;
         let mut attached: Vec<Bytes> = Vec::new();
         let mut describe = |queued: &Queued| {
             let mut it = CarriedBatch { parcel: direct_parcel, index: count, ..queued.conditions.clone() };
             count += 1;
             if let Some(Some(carried)) = queued.contents.delivered.get() {
-                (it.parcel, it.index, it.holders) = (carried.parcel, carried.index, carried.holders.to_vec());
+                it.parcel = carried.parcel;
+                it.index = carried.index;
+                it.holders = carried.holders.to_vec();
             }
             if call.leader != own {
                 it.is_attached = queued.is_resent || !it.holders.contains(&call.leader);
@@ -96,8 +101,8 @@ impl Parcels {
         };
         let mut request = EnvelopeRequest { entry_id: own, ..Default::default() };
         for run in &call.runs {
-            let (id, batches) =
-                (run.batches[0].contents.queue.1, run.batches.iter().map(&mut describe).collect());
+            let id = run.batches[0].contents.queue.1;
+            let batches = run.batches.iter().map(&mut describe).collect();
             request.runs.push(CarriedRun {
                 topic_id: id.topic_id,
                 partition: id.partition,
@@ -136,7 +141,8 @@ impl Parcels {
 
     /// The batches of an append call from another broker. None if one is missing or damaged.
     pub fn batches_of(&self, request: &EnvelopeRequest) -> Option<Vec<Batch>> {
-        let (mut attached, mut batches) = (request.request_data.clone(), Vec::new());
+        let mut attached = request.request_data.clone();
+        let mut batches = Vec::new();
         for carried in request.runs.iter().flat_map(|run| &run.batches) {
             // A download that came too late is released here too.
             match self.holding.remove(carried.parcel, carried.index) {

@@ -28,10 +28,12 @@ pub(super) fn seal(key: &[u8; KEY_BYTES], sections: &[Vec<&Bytes>]) -> (Bytes, V
     let cipher = cipher(key).expect("the key has the right length");
     let bytes: usize = sections.iter().flatten().map(|batch| batch.len()).sum();
     let mut object: Vec<u8> = Vec::with_capacity(bytes + sections.len() * TAG_BYTES);
-    let (mut places, mut first_index) = (Vec::new(), 0);
+    let mut places = Vec::new();
+    let mut first_index = 0;
     for section in sections {
         assert!(!section.is_empty(), "an empty section would repeat a nonce");
-        let (start, count) = (object.len(), section.len() as i32);
+        let start = object.len();
+        let count = section.len() as i32;
         section.iter().for_each(|batch| object.extend_from_slice(batch));
         let end = (object.len() + TAG_BYTES) as i64;
         let place = ParcelSection { start: start as i64, end, first_index, count, ..Default::default() };
@@ -45,21 +47,25 @@ pub(super) fn seal(key: &[u8; KEY_BYTES], sections: &[Vec<&Bytes>]) -> (Bytes, V
 
 /// The smallest range of the object that has these sections. One request costs less than the bytes between them.
 pub(super) fn span(sections: &[ParcelSection]) -> Option<Range<u64>> {
-    let (start, end) = (sections.first()?.start, sections.last()?.end);
+    let start = sections.first()?.start;
+    let end = sections.last()?.end;
     Some(u64::try_from(start).ok()?..u64::try_from(end).ok()?).filter(|span| !span.is_empty())
 }
 
 /// Returns the batches in the bytes of `span(sections)`, with their indexes. None if any of them is damaged.
 pub(super) fn open(key: &[u8], sections: &[ParcelSection], mut bytes: Vec<u8>) -> Option<Vec<(i32, Batch)>> {
-    let (cipher, base) = (cipher(key)?, sections.first()?.start);
+    let cipher = cipher(key)?;
+    let base = sections.first()?.start;
     let position = |at: i64| usize::try_from(at.checked_sub(base)?).ok();
     let mut ranges = Vec::new();
     for section in sections {
-        let (start, end) = (position(section.start)?, position(section.end)?);
+        let start = position(section.start)?;
+        let end = position(section.end)?;
         let plain = cipher.open_in_place(nonce(section), Aad::empty(), bytes.get_mut(start..end)?).ok()?;
         ranges.push(start..start + plain.len());
     }
-    let (bytes, mut opened) = (Bytes::from(bytes), Vec::new());
+    let bytes = Bytes::from(bytes);
+    let mut opened = Vec::new();
     for (section, range) in sections.iter().zip(ranges) {
         let mut read = batches(bytes.slice(range));
         for index in section.first_index..section.first_index.checked_add(section.count)? {

@@ -20,7 +20,7 @@ pub(super) const BATCH_OVERHEAD_BYTES: usize = 1024;
 /// No reference arrives for a batch that the leader rejects.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Budget {
+pub(super) struct MemoryBudget {
     permits: Arc<Semaphore>,
     bytes_max: u32,
     used: IntGauge,
@@ -38,10 +38,10 @@ impl Drop for Reservation {
     }
 }
 
-impl Budget {
-    pub(super) fn half_of(memory_bytes: usize, metrics: &ParcelMetrics) -> Budget {
+impl MemoryBudget {
+    pub(super) fn half_of(memory_bytes: usize, metrics: &ParcelMetrics) -> MemoryBudget {
         let bytes_max = u32::try_from(memory_bytes / 2).unwrap_or(u32::MAX);
-        Budget {
+        MemoryBudget {
             permits: Arc::new(Semaphore::new(bytes_max as usize)),
             bytes_max,
             used: metrics.memory_bytes.clone(),
@@ -65,7 +65,7 @@ impl Budget {
     }
 }
 
-struct Held {
+struct HeldBatch {
     batch: Batch,
     until: Instant,
     /// The batches of a download share one buffer.
@@ -74,15 +74,15 @@ struct Held {
 
 pub struct Holding {
     clock: Clock,
-    pub(super) budget: Budget,
+    pub(super) budget: MemoryBudget,
     pub(super) metrics: Arc<ParcelMetrics>,
     /// By parcel and index.
-    batches: Mutex<BTreeMap<(i64, i32), Held>>,
+    batches: Mutex<BTreeMap<(i64, i32), HeldBatch>>,
 }
 
 impl Holding {
     pub fn new(clock: &Clock, memory_bytes: usize, metrics: &Arc<ParcelMetrics>) -> Arc<Holding> {
-        let budget = Budget::half_of(memory_bytes, metrics);
+        let budget = MemoryBudget::half_of(memory_bytes, metrics);
         Arc::new(Holding {
             clock: clock.clone(),
             budget,
@@ -97,10 +97,11 @@ impl Holding {
         batches: impl IntoIterator<Item = (i32, Batch)>,
         memory: Reservation,
     ) {
-        let (until, memory) = (self.clock.now() + HOLD_MAX, Arc::new(memory));
+        let until = self.clock.now() + HOLD_MAX;
+        let memory = Arc::new(memory);
         let mut held = self.batches.lock();
         for (index, batch) in batches {
-            held.insert((parcel, index), Held { batch, until, _memory: Arc::clone(&memory) });
+            held.insert((parcel, index), HeldBatch { batch, until, _memory: Arc::clone(&memory) });
         }
     }
 

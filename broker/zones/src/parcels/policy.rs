@@ -72,11 +72,13 @@ impl Spread {
     fn add(&mut self, elapsed: Duration, bytes: f64, has_queued: bool) {
         let slot = elapsed.as_millis() / SLOT.as_millis();
         if slot != self.slot {
-            (self.slot, self.slot_bytes) = (slot, 0.0);
+            self.slot = slot;
+            self.slot_bytes = 0.0;
             self.has_overlap |= has_queued;
         }
         self.squares += bytes * (2.0 * self.slot_bytes + bytes);
-        (self.slot_bytes, self.bytes) = (self.slot_bytes + bytes, self.bytes + bytes);
+        self.slot_bytes += bytes;
+        self.bytes += bytes;
     }
 
     /// An estimate of the relative variance of the period's rate.
@@ -153,7 +155,8 @@ impl Policy {
         let period = if self.has_switched { delay_max } else { PERIOD.max(2 * delay_max) };
         let elapsed = now.saturating_since(self.meter.since);
         if let Some(rate) = self.meter.end_period(now, period) {
-            let (used_bucket, spread) = (self.uses_bucket(), std::mem::take(&mut self.spread));
+            let used_bucket = self.uses_bucket();
+            let spread = std::mem::take(&mut self.spread);
             if used_bucket {
                 self.is_synchronous = !self.has_switched && !spread.has_overlap;
             } else if !self.has_switched {
@@ -178,7 +181,8 @@ impl Policy {
 
     /// Records a comparison. Returns whether the bucket has limited the rate.
     fn compare(&mut self, bucket_rate: f64, direct_rate: f64) -> bool {
-        let (needed, limit) = (RATE_KEPT_MIN * direct_rate, SHORTFALL_DEVIATIONS * self.deviation());
+        let needed = RATE_KEPT_MIN * direct_rate;
+        let limit = SHORTFALL_DEVIATIONS * self.deviation();
         let missed = (needed - bucket_rate) / needed.midpoint(bucket_rate).max(1.0);
         let shortfall = self.shortfall.unwrap_or(0.0).min(limit) + missed;
         self.shortfall = Some(shortfall.max(0.0));

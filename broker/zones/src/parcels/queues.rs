@@ -106,7 +106,7 @@ pub(super) struct Run {
 }
 
 #[derive(Default)]
-struct Queue {
+struct BatchQueue {
     batches: VecDeque<Queued>,
     calls: usize,
     last_id: i64,
@@ -117,7 +117,7 @@ struct Queue {
     failed: Option<(BatchHeader, Instant)>,
 }
 
-impl Queue {
+impl BatchQueue {
     fn is_unused(&self) -> bool {
         self.batches.is_empty() && self.calls == 0 && self.failed.is_none()
     }
@@ -130,7 +130,8 @@ impl Queue {
         if self.calls > 0 && !may_overlap {
             return None;
         }
-        let (mut run, mut bytes) = (Vec::<Queued>::new(), 0);
+        let mut run = Vec::<Queued>::new();
+        let mut bytes = 0;
         while bytes < CALL_BYTES {
             let is_next = |it: &mut Queued| {
                 it.contents.delivered.get().is_some()
@@ -142,13 +143,16 @@ impl Queue {
         }
         let follows = if self.calls > 0 { self.last_id } else { 0 };
         self.last_id = if is_direct { entropy.u64() as i64 } else { 0 };
-        (self.calls, self.last_number) = (self.calls + 1, self.last_number + 1);
+        self.calls += 1;
+        self.last_number += 1;
         Some(Run { batches: run, id: self.last_id, follows, number: self.last_number })
     }
 
     /// Responds to the returned runs, or queues them again. After a failure, returns the first batch that needs a retry.
     fn settle(&mut self) -> Option<BatchHeader> {
-        let (mut first, mut has_failed, mut resent) = (None, false, VecDeque::new());
+        let mut first = None;
+        let mut has_failed = false;
+        let mut resent = VecDeque::new();
         for (batches, results) in std::mem::take(&mut self.returned).into_values() {
             let failed_at = results.iter().position(fails_later_batches);
             first.get_or_insert(batches[failed_at.unwrap_or(0)].contents.batch.header);
@@ -169,7 +173,7 @@ fn respond(batches: Vec<Queued>, results: Vec<AppendResult>) {
 }
 
 pub(super) struct Queues {
-    by_key: BTreeMap<QueueKey, Queue>,
+    by_key: BTreeMap<QueueKey, BatchQueue>,
     /// The queues that may have a run.
     changed: BTreeSet<QueueKey>,
     broken: Broken,

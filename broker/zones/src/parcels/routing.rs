@@ -12,7 +12,7 @@ use wire::Context;
 
 use super::policy::Policy;
 use super::queues::connection_key;
-use super::{Parcels, State};
+use super::{EntryState, Parcels};
 
 /// The part of a request's time-out that must remain for the append and the commit.
 const COMMIT_TIME_MIN: Duration = Duration::from_millis(250);
@@ -44,7 +44,7 @@ impl Parcels {
     }
 
     /// Locks the state, with settings that are at least as new as `image`.
-    pub(super) fn state_at(&self, image: &Image) -> MutexGuard<'_, State> {
+    pub(super) fn state_at(&self, image: &Image) -> MutexGuard<'_, EntryState> {
         let mut state = self.state.lock();
         if state.settings_offset < image.end_offset {
             state.settings = ParcelSettings::of(image, &self.logs.config.server, self.logs.config.node_id);
@@ -62,7 +62,8 @@ impl Parcels {
         bytes: usize,
         timeout: Duration,
     ) -> Transport {
-        let (config, now) = (&self.logs.config, self.logs.host.clock().now());
+        let config = &self.logs.config;
+        let now = self.logs.host.clock().now();
         let isr = image.topics.partition(id.topic_id, id.partition).map_or(&[][..], |it| &it.isr[..]);
         let mut receivers: Vec<i32> = isr.iter().copied().filter(|id| *id != config.node_id).collect();
         receivers.sort_unstable();
@@ -71,7 +72,8 @@ impl Parcels {
             bytes * racks.filter(|rack| Some(*rack) != config.rack.as_deref()).count() / BREAK_EVEN_ZONES;
         let is_forced = via == Via::Bucket;
         let mut guard = self.state_at(image);
-        let (settings, state) = (guard.settings, &mut *guard);
+        let settings = guard.settings;
+        let state = &mut *guard;
         if self.bucket.is_none() && is_forced && !receivers.is_empty() {
             self.metrics.fallback_bytes.inc_by(bytes as u64);
             return Transport::Direct;

@@ -13,14 +13,14 @@ use tokio::sync::oneshot;
 const WAIT_MAX: Duration = Duration::from_millis(500);
 const RUNS_PER_GENERATION: usize = 8192;
 
-enum Progress {
+enum RunProgress {
     Awaited(oneshot::Sender<bool>),
     Ended { may_continue: bool },
 }
 
 /// The runs by their ids, in a young and an old generation.
 #[derive(Default)]
-pub struct RunOrder(Mutex<[BTreeMap<i64, Progress>; 2]>);
+pub struct RunOrder(Mutex<[BTreeMap<i64, RunProgress>; 2]>);
 
 impl RunOrder {
     /// Waits for the predecessors of a call's runs. If it returns false, the caller must append none of them.
@@ -31,7 +31,7 @@ impl RunOrder {
                 continue;
             }
             let (sender, ended) = oneshot::channel();
-            self.record(run.follows, Progress::Awaited(sender));
+            self.record(run.follows, RunProgress::Awaited(sender));
             if !matches!(clock.timeout_at(deadline, ended).await, Ok(Ok(true))) {
                 runs.iter().for_each(|run| self.end(run, false));
                 return false;
@@ -42,15 +42,15 @@ impl RunOrder {
 
     pub fn end(&self, run: &CarriedRun, may_continue: bool) {
         if run.id != 0 {
-            self.record(run.id, Progress::Ended { may_continue });
+            self.record(run.id, RunProgress::Ended { may_continue });
         }
     }
 
-    fn record(&self, id: i64, progress: Progress) {
+    fn record(&self, id: i64, progress: RunProgress) {
         let [young, old] = &mut *self.0.lock();
         match (young.remove(&id).or_else(|| old.remove(&id)), progress) {
-            (Some(Progress::Awaited(next)), Progress::Ended { may_continue })
-            | (Some(Progress::Ended { may_continue }), Progress::Awaited(next)) => {
+            (Some(RunProgress::Awaited(next)), RunProgress::Ended { may_continue })
+            | (Some(RunProgress::Ended { may_continue }), RunProgress::Awaited(next)) => {
                 _ = next.send(may_continue)
             }
             (_, progress) => _ = young.insert(id, progress),

@@ -37,7 +37,8 @@ impl Parcels {
     /// Deletes objects while a topic may use the bucket, and afterwards until none remains.
     pub async fn delete_objects(&self) {
         let Some(bucket) = &self.bucket else { return };
-        let (metadata, clock) = (&self.logs.metadata, self.logs.host.clock());
+        let metadata = &self.logs.metadata;
+        let clock = self.logs.host.clock();
         let is_used = |image: &Arc<Image>| image.configs.has_via() || self.logs.config.via != Via::Network;
         loop {
             let mut has_work = metadata.wait_for(clock, clock.now() + SLOT, is_used).await;

@@ -77,7 +77,8 @@ impl Health {
             }
             return;
         };
-        (self.failures, self.failed_at) = ((self.failures + 1).min(FAILURES_MAX), now);
+        self.failures = (self.failures + 1).min(FAILURES_MAX);
+        self.failed_at = now;
         if self.is_bypassed() && !std::mem::replace(&mut self.has_warned, true) {
             logging::warn!(operation, %error, "replication bypasses the bucket and uses the network");
         }
@@ -87,7 +88,8 @@ impl Health {
 impl Parcels {
     /// Brings a parcel to as many receivers as its time-out allows, and then lets its batches be appended.
     pub(super) async fn deliver(self: Arc<Self>, parcel: Parcel) {
-        let (clock, id) = (self.logs.host.clock(), self.logs.host.entropy().u64() as i64);
+        let clock = self.logs.host.clock();
+        let id = self.logs.host.entropy().u64() as i64;
         let (settings, is_bypassed) = {
             let state = self.state.lock();
             (state.settings, state.uploads.is_bypassed())
@@ -105,7 +107,8 @@ impl Parcels {
             self.state.lock().uploads.record("upload", sent.as_ref().err(), clock.now());
             confirmed = sent.unwrap_or_default();
         }
-        let (mut state, mut indexes) = (self.state.lock(), 0..);
+        let mut state = self.state.lock();
+        let mut indexes = 0..;
         for (receivers, batches) in &parcel.sections {
             let holders: Arc<[i32]> = receivers.iter().copied().filter(|id| confirmed.contains(id)).collect();
             let counter = match (pays, holders.len() == receivers.len()) {
@@ -146,7 +149,8 @@ impl Parcels {
         }
         let mut calls = Vec::new();
         for (receiver, sections) in by_receiver {
-            let (entry_id, parcel_key) = (self.logs.config.node_id, Bytes::copy_from_slice(&key));
+            let entry_id = self.logs.config.node_id;
+            let parcel_key = Bytes::copy_from_slice(&key);
             let request = EnvelopeRequest {
                 entry_id,
                 parcel: id,

@@ -69,8 +69,11 @@ pub(super) async fn build(
     letters: &[DeadLetters],
     format: Format,
 ) -> Result<(Option<Batch>, i64), WriteError> {
-    let (mut source, mut chosen, mut codec) = (SourceBatch::default(), Vec::new(), Compression::None);
-    let (mut bytes, mut end_offset) = (HEADER_BYTES, i64::MAX);
+    let mut source = SourceBatch::default();
+    let mut chosen = Vec::new();
+    let mut codec = Compression::None;
+    let mut bytes = HEADER_BYTES;
+    let mut end_offset = i64::MAX;
     let offsets = letters.iter().flat_map(|range| range.offsets.clone().map(move |offset| (range, offset)));
     // Collected, because the compiler cannot show that a future that holds these closures is Send.
     for (range, offset) in offsets.collect::<Vec<_>>() {
@@ -141,7 +144,9 @@ impl Format {
         if let Some(batch) = encode(&letter) {
             return batch;
         }
-        let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
+        let group = &queue.key.group_id;
+        let topic = &queue.partition.topic;
+        let partition = queue.key.partition;
         if letter.headers.len() > own_headers.len()
             && let Some(batch) = encode(&Letter { headers: own_headers.to_vec(), ..letter.clone() })
         {

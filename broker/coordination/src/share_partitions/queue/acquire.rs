@@ -14,7 +14,7 @@ use replica::partition::{Offsets, ParkGuard, ReadError, ReadRequest, Tier};
 use storage::{BatchList, ListedBatch};
 
 use super::lease::LEASE;
-use super::{ONE_RECORD, Queue, State};
+use super::{ONE_RECORD, Queue, QueueState};
 
 /// Limits the reads of one attempt that find only markers, aborted records, or records that other members take first.
 const READS_MAX: usize = 16;
@@ -52,7 +52,7 @@ impl Queue {
     /// The span of the visible offsets that a fetch would acquire.
     pub(super) fn wanted(
         &self,
-        state: &State,
+        state: &QueueState,
         offsets: &Offsets,
         demand: Demand,
         settings: &DeliverySettings,
@@ -105,7 +105,8 @@ impl Queue {
             let skipped = machine.skip(0..offsets.log_start.0);
             self.write_due.notify_one();
             if !skipped.is_empty() {
-                let (queue, epoch) = (Arc::clone(self), state.state_epoch);
+                let queue = Arc::clone(self);
+                let epoch = state.state_epoch;
                 let report = async move { queue.incidents.deleted(&queue, &skipped, epoch).await };
                 self.logs.host.spawn_isolated("deleted share records", report);
             }
@@ -121,8 +122,8 @@ impl Queue {
         let limits = Limits { isolation: isolation(request.settings), bytes_max, at_least_one };
         for _ in 0..READS_MAX {
             let Some(wanted) = self.plan(request)? else { break };
-            let (partition, offsets) =
-                (Arc::clone(&self.partition), Offset(wanted.start)..Offset(wanted.end));
+            let partition = Arc::clone(&self.partition);
+            let offsets = Offset(wanted.start)..Offset(wanted.end);
             let read = self.read_in_time(async move {
                 let list = partition.list_batches(offsets, limits).await?;
                 let gaps = partition.gaps_in_batches(&list).await;
@@ -151,7 +152,8 @@ impl Queue {
         (mut list, inner_gaps): (BatchList, Vec<Range<i64>>),
         request: &Request<'_>,
     ) -> Option<Delivered> {
-        let (settings, state) = (request.settings, &mut *self.state.lock());
+        let settings = request.settings;
+        let state = &mut *self.state.lock();
         let machine = state.machine.as_mut()?;
         if settings.delay_ms > 0 {
             state.delay.truncate(&mut list, machine.end_offset(), settings.delay_ms, self.clock());
@@ -236,9 +238,11 @@ impl Queue {
 
 /// The batches that contain acquired records, with adjacent batches in one region. None if there are none.
 fn regions(list: BatchList, acquired: &[Acquired]) -> Option<Records> {
-    let (source, mut chunks) = (Arc::new(list.file?), Vec::new());
+    let source = Arc::new(list.file?);
+    let mut chunks = Vec::new();
     for batch in &list.batches {
-        let (offsets, length) = (offsets_of(batch), batch.header.size_bytes() as u64);
+        let offsets = offsets_of(batch);
+        let length = batch.header.size_bytes() as u64;
         let next = acquired.get(acquired.partition_point(|range| range.offsets.end <= offsets.start));
         if next.is_none_or(|range| range.offsets.start >= offsets.end) {
             continue;

@@ -50,7 +50,8 @@ impl Delay {
         delay_ms: i64,
         clock: &Clock,
     ) {
-        let (now_ms, wall_ms) = (millis(clock.now()), clock.wall_ms());
+        let now_ms = millis(clock.now());
+        let wall_ms = clock.wall_ms();
         let first_hidden = list.batches.iter().enumerate().find_map(|(index, batch)| {
             let offset = batch.header.base_offset;
             let after = self.samples.partition_point(|(log_end, _)| *log_end <= offset.0);

@@ -49,13 +49,15 @@ impl Lease {
     }
 
     pub(super) fn begin_write(&mut self, now: Instant) {
-        (self.pending_end, self.is_requested) = (Some(now + LEASE), false);
+        self.pending_end = Some(now + LEASE);
+        self.is_requested = false;
     }
 
     pub(super) fn end_write(&mut self, has_succeeded: bool, now: Instant) {
         let end = self.pending_end.take();
         if has_succeeded {
-            (self.ends, self.awaited_since) = (end, None);
+            self.ends = end;
+            self.awaited_since = None;
             self.write_times = [end.map_or(Duration::ZERO, |end| now + LEASE - end), self.write_times[0]];
         } else {
             self.is_requested = true;

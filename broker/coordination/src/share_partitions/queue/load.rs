@@ -16,8 +16,10 @@ use super::task::{QueueTask, RETRY_WAIT, client_error};
 
 impl QueueTask {
     pub(super) async fn load(&self) -> Result<(), ErrorCode> {
-        let (queue, clock) = (&self.queue, self.queue.clock());
-        let (began, mut before) = (clock.now(), None);
+        let queue = &self.queue;
+        let clock = self.queue.clock();
+        let began = clock.now();
+        let mut before = None;
         let stored = loop {
             match self.read_state(&mut before).await {
                 Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::OffsetNotAvailable) => {
@@ -30,7 +32,8 @@ impl QueueTask {
         let machine = SharePartition::load(&stored, &self.settings(), queue.now_ms());
         {
             let mut state = queue.state.lock();
-            (state.machine, state.state_epoch) = (Some(machine), stored.state_epoch);
+            state.machine = Some(machine);
+            state.state_epoch = stored.state_epoch;
         }
         queue.timer_due.notify_one();
         self.shares.metrics.loaded(clock.now() - began);
@@ -39,7 +42,8 @@ impl QueueTask {
 
     /// `before` keeps the summary from before the first attempt, because a read replaces the stored leader epoch.
     async fn read_state(&self, before: &mut Option<ShareState>) -> Result<ShareState, ErrorCode> {
-        let (queue, leader_epoch) = (&self.queue, self.queue.leader_epoch);
+        let queue = &self.queue;
+        let leader_epoch = self.queue.leader_epoch;
         if leader_epoch > 0 && before.is_none() {
             *before = Some(self.shares.state.summary(&queue.key).await.map_err(client_error)?);
         }
@@ -59,7 +63,9 @@ impl QueueTask {
         }
         let end = self.valid_end(&stored, before.as_ref())?;
         let Some(truncated) = stored.truncated(end) else { return Ok(stored) };
-        let (group, topic, partition) = (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
+        let group = &queue.key.group_id;
+        let topic = &queue.partition.topic;
+        let partition = queue.key.partition;
         logging::warn!(
             %group, %topic, partition, start_offset = stored.start_offset, offset = end,
             "a share group was ahead of its partition, which may have lost records; the records from this offset on \
@@ -85,7 +91,8 @@ impl QueueTask {
 
     /// A write cannot move the state backwards, so this initializes it again.
     async fn replace_state(&self, mut state: ShareState) -> Result<ShareState, ErrorCode> {
-        let (coordinator, key) = (&self.shares.state, &self.queue.key);
+        let coordinator = &self.shares.state;
+        let key = &self.queue.key;
         if state.start_offset == 0 {
             // With the same epoch, the request would count as a delayed copy of the group's first one.
             state.state_epoch = state.state_epoch.saturating_add(1);

@@ -37,7 +37,8 @@ impl Queue {
             return Some(result);
         }
         self.state.lock().slow_reads.running += 1;
-        let (queue, given_up) = (Arc::clone(self), self.clock().now());
+        let queue = Arc::clone(self);
+        let given_up = self.clock().now();
         self.logs.host.spawn_isolated("slow share read", async move {
             read.await;
             let mut state = queue.state.lock();

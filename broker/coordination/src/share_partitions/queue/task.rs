@@ -72,7 +72,8 @@ impl QueueTask {
 
     /// Returns only if the share coordinator rejects a write.
     async fn write_changes(&self) -> Result<(), ErrorCode> {
-        let (queue, mut written) = (&self.queue, (-1, -1));
+        let queue = &self.queue;
+        let mut written = (-1, -1);
         loop {
             let Some((change, version, acknowledgements)) = self.begin_write() else {
                 queue.write_due.notified().await;
@@ -94,7 +95,8 @@ impl QueueTask {
 
     /// `written` is the start offset and the number of finished records in the last successful write.
     async fn write(&self, change: ShareState, written: &mut (i64, i32)) -> WriteResult {
-        let (queue, coordinator) = (&self.queue, &self.shares.state);
+        let queue = &self.queue;
+        let coordinator = &self.shares.state;
         let progress = (change.start_offset, change.delivery_complete_count);
         let may_be_stale = queue.state.lock().may_be_stale;
         if may_be_stale {
@@ -141,7 +143,8 @@ impl QueueTask {
     async fn watch_deadlines(&self) {
         let queue = &self.queue;
         while let Ok(offsets) = queue.check_open() {
-            let (settings, now_ms) = (self.settings(), queue.now_ms());
+            let settings = self.settings();
+            let now_ms = queue.now_ms();
             let timed_out = queue.change(&settings, |machine| machine.expire(&settings, now_ms));
             queue.lock_timeouts.inc_by(timed_out.unwrap_or(0) as u64);
             self.shares.close_if_unused(queue);
@@ -212,7 +215,8 @@ impl QueueTask {
 
     /// Writes as many of the letters as fit one batch. An error comes with the name of the topic.
     async fn write_and_archive(&self, letters: &[DeadLetters]) -> Result<(), (String, WriteError)> {
-        let (queue, settings) = (&self.queue, self.settings());
+        let queue = &self.queue;
+        let settings = self.settings();
         // If the operator has turned the dead-letter topic off, all records are archived without a write.
         let mut end = i64::MAX;
         if let Some(topic) = &settings.dead_letter_topic {

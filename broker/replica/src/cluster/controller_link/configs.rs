@@ -17,7 +17,8 @@ impl ControllerLink {
         name: &str,
         value: &str,
     ) -> Result<(), ChangeError> {
-        let (name, value) = (Str::from(name), Some(Str::from(value)));
+        let name = Str::from(name);
+        let value = Some(Str::from(value));
         let resource = AlterConfigsResource {
             resource_type: kind.0,
             resource_name: Str::from(resource),

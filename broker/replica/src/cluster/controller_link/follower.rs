@@ -66,7 +66,7 @@ impl From<CallError> for Error {
 }
 
 /// The read position in the metadata log.
-struct Position {
+struct MetadataPosition {
     /// The image of all records read, including an open metadata transaction.
     image: Image,
     /// Epoch of the last record, or -1.
@@ -85,15 +85,17 @@ pub async fn follow<F: Future<Output = ()>>(
     apply: impl Fn(Arc<Image>, Arc<Image>, Changes, PastRemovals) -> F,
     postponed: impl Fn() -> Vec<PartitionId>,
 ) {
-    let mut position = Position {
+    let mut position = MetadataPosition {
         image: Image::default(),
         epoch: -1,
         changes: Changes::default(),
         removals: PastRemovals::default(),
     };
-    let (mut last_error, mut loss) = (String::new(), Loss::default());
+    let mut last_error = String::new();
+    let mut loss = Loss::default();
     loop {
-        let (id, sent_ms) = (link.active(), link.host.clock().wall_ms());
+        let id = link.active();
+        let sent_ms = link.host.clock().wall_ms();
         match step(&link, id, &mut position).await {
             Ok(committed_end) => {
                 loss = Loss::default();
@@ -139,7 +141,7 @@ async fn publish<F: Future<Output = ()>>(
     link: &ControllerLink,
     metadata: &MetadataCache,
     apply: &impl Fn(Arc<Image>, Arc<Image>, Changes, PastRemovals) -> F,
-    position: &mut Position,
+    position: &mut MetadataPosition,
 ) {
     let before = metadata.applied();
     let is_unchanged = position.image.end_offset == before.end_offset && position.changes.topics.is_empty();
@@ -179,7 +181,7 @@ fn has_leaderless_partition(image: &Image, changes: &Changes) -> bool {
 }
 
 /// Returns the end of the controller's committed records, or `i64::MAX` if it is not known.
-async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result<i64, Error> {
+async fn step(link: &ControllerLink, id: i32, position: &mut MetadataPosition) -> Result<i64, Error> {
     let (read, committed_end) = link.unless_replaced(id, read(link, id, position)).await?;
     match read {
         Read::Snapshot { bytes, end_offset, epoch } => {
@@ -187,7 +189,8 @@ async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result
             // A removed replica may have returned in the records that the snapshot skips.
             position.removals = PastRemovals::default();
             position.changes = everything(&position.image, &image);
-            (position.image, position.epoch) = (image, epoch);
+            position.image = image;
+            position.epoch = epoch;
         }
         Read::Batches(records) if records.is_empty() => {}
         Read::Batches(records) => {
@@ -208,9 +211,14 @@ enum Read {
     Snapshot { bytes: Bytes, end_offset: i64, epoch: i32 },
 }
 
-async fn read(link: &ControllerLink, id: i32, position: &Position) -> Result<(Read, i64), MetadataLogError> {
+async fn read(
+    link: &ControllerLink,
+    id: i32,
+    position: &MetadataPosition,
+) -> Result<(Read, i64), MetadataLogError> {
     let lines = link.lines(id);
-    let (offset, epoch) = (position.image.end_offset, position.epoch);
+    let offset = position.image.end_offset;
+    let epoch = position.epoch;
     // At startup, the registration response may arrive after its record was read, with no other notification.
     let is_known = link.knows_registration(offset);
     let wait = if is_known {
@@ -262,7 +270,8 @@ fn apply_batches(
     let mut epoch = None;
     for batch in batches(records) {
         let batch = batch?;
-        let (first, next) = (batch.header.base_offset.0, batch.header.next_offset().0);
+        let first = batch.header.base_offset.0;
+        let next = batch.header.next_offset().0;
         let end = delta.image().end_offset;
         if next <= end {
             continue;

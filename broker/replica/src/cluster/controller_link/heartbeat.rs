@@ -107,7 +107,9 @@ async fn register(link: &ControllerLink, timeout: Duration) {
     let mut request = link.identity.request();
     let began = link.host.clock().now();
     let deadline = began + timeout;
-    let (mut rejection, mut last_reason, mut has_response) = (None, String::new(), false);
+    let mut rejection = None;
+    let mut last_reason = String::new();
+    let mut has_response = false;
     loop {
         let id = link.active();
         request.controller_silence_ms = (link.host.clock().now() - began).as_millis() as i64;

@@ -14,14 +14,14 @@ use storage::{Authority, LogDir};
 
 use super::{Dir, FoundIn, UnfinishedMove};
 
-type Name = (String, i32);
+type LogName = (String, i32);
 
 /// Removes the originals of moved logs. `logs` has each log with the index of its dir and the time of its move. Both
 /// copies stay in the result if the original has more records; the metadata then decides.
 pub(super) async fn settle_moved(
     host: &Host,
     dirs: &[Arc<Dir>],
-    mut logs: Vec<(Name, usize, Option<i64>)>,
+    mut logs: Vec<(LogName, usize, Option<i64>)>,
 ) -> FoundIn {
     // Prefer the most recently moved log, then the first dir.
     logs.sort_by_key(|(_, at, moved_ms)| (std::cmp::Reverse(*moved_ms), *at));
@@ -46,7 +46,7 @@ pub(super) async fn settle_unfinished(
     host: &Host,
     dirs: &[Arc<Dir>],
     found: &FoundIn,
-    copies: Vec<(Name, usize, PathBuf)>,
+    copies: Vec<(LogName, usize, PathBuf)>,
 ) -> Vec<UnfinishedMove> {
     let mut moves = Vec::new();
     for (log, at, path) in copies {
@@ -69,10 +69,11 @@ pub(super) async fn settle_unfinished(
 }
 
 /// Whether the log in `preferred` covers the offsets of a copy. False if one of them cannot be read.
-async fn is_covered(log: &Name, (dir, copy): (&Dir, &PathBuf), preferred: &Dir) -> bool {
+async fn is_covered(log: &LogName, (dir, copy): (&Dir, &PathBuf), preferred: &Dir) -> bool {
     let log_start = |dir: &Dir| dir.files.checkpoint(&log.0, log.1, None).log_start_offset;
     let deleted_below = log_start(dir).max(log_start(preferred));
-    let (copy, kept) = (copy.clone(), preferred.files.partition_dir(&log.0, log.1));
+    let copy = copy.clone();
+    let kept = preferred.files.partition_dir(&log.0, log.1);
     let copy = dir.disk.run_slow(move |fs| LogDir::summarize(fs, &copy)).await;
     let kept = preferred.disk.run_slow(move |fs| LogDir::summarize(fs, &kept)).await;
     matches!((kept, copy), (Ok(Ok(kept)), Ok(Ok(copy))) if kept.covers(&copy, deleted_below))
@@ -82,13 +83,15 @@ async fn is_covered(log: &Name, (dir, copy): (&Dir, &PathBuf), preferred: &Dir) 
 async fn dispose(
     host: &Host,
     dir: &Arc<Dir>,
-    log: Name,
+    log: LogName,
     path: PathBuf,
     is_covered: bool,
 ) -> std::io::Result<()> {
-    let (job_dir, unique) = (Arc::clone(dir), Uuid::from_random(|| host.entropy().u128()));
+    let job_dir = Arc::clone(dir);
+    let unique = Uuid::from_random(|| host.entropy().u128());
     let job = move |fs: &Fs| {
-        let (topic, partition) = (log.0.as_str(), log.1);
+        let topic = log.0.as_str();
+        let partition = log.1;
         if is_covered {
             let gone =
                 job_dir.files.mark_deleted(fs, &path, (topic, partition), unique, Authority::OtherLogDir)?;

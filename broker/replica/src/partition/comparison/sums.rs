@@ -103,7 +103,8 @@ impl Aborts {
     }
 
     fn contain(&self, header: &BatchHeader) -> bool {
-        let (producer, offset) = (header.producer_id.0, header.base_offset.0);
+        let producer = header.producer_id.0;
+        let offset = header.base_offset.0;
         let latest = self.0.range((producer, i64::MIN)..=(producer, offset)).next_back();
         header.is_transactional()
             && !header.is_control()
@@ -139,7 +140,9 @@ impl Sum for BatchSum {
 
     fn read(mut bytes: &[u8]) -> BatchSum {
         let offsets = bytes.get_i64()..bytes.get_i64();
-        let (crc, leader_epoch, flags) = (bytes.get_u32(), bytes.get_i32(), bytes.get_u8());
+        let crc = bytes.get_u32();
+        let leader_epoch = bytes.get_i32();
+        let flags = bytes.get_u8();
         BatchSum { offsets, crc, leader_epoch, is_aborted: flags & 1 != 0, is_compacted: flags & 2 != 0 }
     }
 }
@@ -173,7 +176,8 @@ impl RecordSum {
 
     /// Stands for a batch whose CRC is valid and whose records cannot be decoded. Compaction stops at such a batch.
     fn of_undecodable(header: &BatchHeader, is_aborted: bool) -> RecordSum {
-        let (offset, leader_epoch) = (header.last_offset().0, header.leader_epoch.0);
+        let offset = header.last_offset().0;
+        let leader_epoch = header.leader_epoch.0;
         RecordSum {
             offset,
             key: 0,
@@ -199,8 +203,11 @@ impl Sum for RecordSum {
     }
 
     fn read(mut bytes: &[u8]) -> RecordSum {
-        let (offset, key, checksum) = (bytes.get_i64(), bytes.get_u64(), bytes.get_u32());
-        let (leader_epoch, flags) = (bytes.get_i32(), bytes.get_u8());
+        let offset = bytes.get_i64();
+        let key = bytes.get_u64();
+        let checksum = bytes.get_u32();
+        let leader_epoch = bytes.get_i32();
+        let flags = bytes.get_u8();
         let kinds = [RecordKind::Keyed, RecordKind::Tombstone, RecordKind::Unkeyed, RecordKind::Marker];
         let kind = kinds[usize::from(flags & 3)];
         RecordSum { offset, key, checksum, leader_epoch, kind, is_aborted: flags & 128 != 0 }
@@ -232,8 +239,11 @@ impl Summary<BatchSum> {
     /// Follows the headers of a region while they are plausible. None if even the first is not.
     pub(super) fn of_headers(region: &FileRegion, wanted: Range<i64>, aborts: &Aborts) -> Option<Self> {
         let mut summary = Summary::empty(wanted.start..wanted.start);
-        let (mut position, end) = (region.position, region.position + region.length);
-        let (mut window, mut window_start, mut is_small) = (Vec::new(), position, false);
+        let mut position = region.position;
+        let end = region.position + region.length;
+        let mut window = Vec::new();
+        let mut window_start = position;
+        let mut is_small = false;
         let mut next_offset = 0;
         while position + HEADER_BYTES as u64 <= end && summary.entries.len() < ENTRIES_MAX {
             if position + HEADER_BYTES as u64 > window_start + window.len() as u64 {
@@ -263,7 +273,8 @@ impl Summary<BatchSum> {
 
 impl Summary<RecordSum> {
     pub(super) fn of_records(range: IntactRange, wanted: &Range<i64>) -> Self {
-        let (aborts, mut summary) = (Aborts::new(&range.aborted), Summary::within(&range, wanted));
+        let aborts = Aborts::new(&range.aborted);
+        let mut summary = Summary::within(&range, wanted);
         for batch in batches(range.batches).map_while(Result::ok) {
             if batch.header.base_offset.0 < summary.offsets.end {
                 summary.add(&batch, aborts.contain(&batch.header));

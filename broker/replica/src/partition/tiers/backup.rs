@@ -105,14 +105,17 @@ impl Partition {
             if !partition.awaits_manifest() {
                 return Ok(());
             }
-            let (from, mut skipped_bytes, mut size_bytes) = (offsets.start.max(log.log_end_offset().0), 0, 0);
+            let from = offsets.start.max(log.log_end_offset().0);
+            let mut skipped_bytes = 0;
+            let mut size_bytes = 0;
             let mut start = Offset(offsets.start);
             for batch in batches(block.clone()) {
                 let header = batch.map_err(io::Error::other)?.header;
                 if header.next_offset().0 <= from {
                     skipped_bytes += header.size_bytes();
                 } else if header.base_offset.0 < offsets.end {
-                    (start, size_bytes) = (start.min(header.base_offset), size_bytes + header.size_bytes());
+                    start = start.min(header.base_offset);
+                    size_bytes += header.size_bytes();
                 }
             }
             if log.size_bytes() == 0 && start > log.log_end_offset() {

@@ -75,7 +75,8 @@ impl Partition {
     pub async fn note_emptiness(self: &Arc<Self>, role: (Role, i32)) -> bool {
         let wanted = {
             let state = self.state();
-            let (tiers, offsets) = (&state.tiers, state.offsets);
+            let tiers = &state.tiers;
+            let offsets = state.offsets;
             let wanted = (offsets.log_start == offsets.log_end).then_some(offsets.log_end);
             let is_known = match role.0 {
                 Role::Leader => !tiers.awaits_manifest,
@@ -111,7 +112,8 @@ impl Partition {
         (base_offset, index): (Offset, SegmentIndex),
         index_interval_bytes: u64,
     ) -> Result<(), RemoteError> {
-        let (disk, end) = (self.disk(), self.local_start().0);
+        let disk = self.disk();
+        let end = self.local_start().0;
         let begin =
             move |_: &Partition, fs: &Fs, log: &mut Log| log.begin_earlier_segment(fs, base_offset).map(Some);
         let Some(mut earlier) = self.change(role, begin).await? else { return Ok(()) };

@@ -48,7 +48,8 @@ impl Replica for LocalLog<'_> {
     }
 
     fn read(&self, offsets: Range<i64>) -> BoxFuture<'_, Result<Option<(Bytes, i64)>, RemoteError>> {
-        let (start, end) = (offsets.start, offsets.end.min(self.0.offsets().high_watermark.0));
+        let start = offsets.start;
+        let end = offsets.end.min(self.0.offsets().high_watermark.0);
         let read = async move {
             if start >= end {
                 return Ok(None);
@@ -106,7 +107,8 @@ impl Partition {
     ) -> Result<Option<Flaw>, RemoteError> {
         let remote = self.remote().ok_or(RemoteError::NoStore)?;
         let manifest = remote.manifest().unwrap_or_default();
-        let (listed, downloaded) = (Arc::clone(&manifest), offsets.clone());
+        let listed = Arc::clone(&manifest);
+        let downloaded = offsets.clone();
         let scope = self.inspect(move |partition, _, log| {
             let view = partition.state().view(log);
             let end = listed.common_end(&view.epochs, view.end).min(log.high_watermark().0);
@@ -114,7 +116,8 @@ impl Partition {
             let compared = start..downloaded.end.min(end).max(start);
             Ok(Scope { downloaded, compared, compacted_to: log.cleaned_to().0 })
         });
-        let (scope, replica) = (scope.await?, self.as_replica());
+        let scope = scope.await?;
+        let replica = self.as_replica();
         let flaw = remote.verify(segment, &scope, &replica).await?;
         let is_remote = segment.base_offset < self.local_start().0 && self.role() == Role::Leader;
         if !is_remote || flaw.as_ref().is_none_or(|flaw| flaw.kind != FlawKind::Index) {
@@ -125,7 +128,8 @@ impl Partition {
         if !Box::pin(remote.mend_index(broken)).await? {
             return Ok(flaw);
         }
-        let (topic, partition) = (&self.topic, self.id.partition);
+        let topic = &self.topic;
+        let partition = self.id.partition;
         logging::warn!(%topic, partition, segment = segment.name, "rebuilt a damaged or missing index in tiered storage from its records");
         remote.verify(segment, &scope, &replica).await
     }

@@ -52,7 +52,8 @@ impl DueList {
         self.is_steady = self.next_due.is_none() && self.items.iter().all(|item| item.followed.failures == 0);
         self.is_urgent = self.items.iter().any(|item| item.position.is_urgent);
         self.expires = self.next_due.map_or(now + age_max, |next| next.min(now + age_max));
-        (self.basis, self.changed) = (basis, None);
+        self.basis = basis;
+        self.changed = None;
     }
 
     /// Reads the positions of the changed items. None if the list must be built again.

@@ -13,7 +13,7 @@ const GAP_MIN: Duration = Duration::from_millis(1);
 const BUSY_ROUND_TRIPS: u32 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct FetchPace {
     /// The durations of the last fetches that did not wait at the leader. The shortest counts as the round trip.
     durations: [Duration; 8],
     records_waited_at: Instant,
@@ -21,11 +21,12 @@ pub(super) struct Pace {
     storing: Duration,
 }
 
-impl Pace {
+impl FetchPace {
     /// Notes a fetch that found records when it arrived.
     pub(super) fn records_waited(&mut self, sent_at: Instant, now: Instant) {
         self.durations.rotate_right(1);
-        (self.durations[0], self.records_waited_at) = (now - sent_at, now);
+        self.durations[0] = now - sent_at;
+        self.records_waited_at = now;
     }
 
     pub(super) fn stored_in(&mut self, duration: Duration) {
@@ -51,8 +52,8 @@ mod tests {
         Instant::from_start(Duration::from_millis(ms))
     }
 
-    fn busy_at_100(round_trip_ms: u64) -> Pace {
-        let mut pace = Pace::default();
+    fn busy_at_100(round_trip_ms: u64) -> FetchPace {
+        let mut pace = FetchPace::default();
         (0..8).for_each(|_| pace.records_waited(at(100 - round_trip_ms), at(100)));
         pace
     }

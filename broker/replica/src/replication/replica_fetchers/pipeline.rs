@@ -25,7 +25,7 @@ use wire::client::{CallError, Node};
 use super::FetcherContext;
 use super::due::DueList;
 use super::fetch::{self, FetchLimits, NoResponse};
-use super::pace::Pace;
+use super::pace::FetchPace;
 use super::session::FetchSession;
 use crate::fetch_sessions::INITIAL_EPOCH;
 
@@ -36,7 +36,7 @@ const FIRST_FETCH_GRACE: Duration = Duration::from_millis(500);
 
 pub(super) struct Pipeline {
     pub(super) node: Node,
-    pub(super) pace: Pace,
+    pub(super) pace: FetchPace,
     /// The last response has referred to a batch that this broker lacks.
     pub(super) wants_bytes: bool,
     limits: FetchLimits,
@@ -135,7 +135,8 @@ impl Pipeline {
         due.requested();
         let line = self.node.session().await?;
         let response = Box::pin(line.begin(limits.wait + limits.call_timeout, &request).await?);
-        let (session_epoch, sent_at) = (request.session_epoch, clock.now());
+        let session_epoch = request.session_epoch;
+        let sent_at = clock.now();
         self.in_flight.push_back(SentFetch {
             response,
             session_epoch,
@@ -145,7 +146,8 @@ impl Pipeline {
         self.version = due.version();
         if session_epoch == INITIAL_EPOCH {
             // The leader may now run a release that knows no overlapping fetches.
-            (self.pace, self.wants_spares) = (Pace::default(), false);
+            self.pace = FetchPace::default();
+            self.wants_spares = false;
         }
         // Failures and throttles change the partitions often, and each change would restart the pipeline.
         let is_throttled = context.quotas.follower.is_limited() || context.quotas.balancer.is_limited();
@@ -191,7 +193,8 @@ impl Pipeline {
         now: Instant,
     ) -> Result<FetchResponse, NoResponse> {
         let took = now - sent.sent_at;
-        (self.round_trip, self.abandoned) = (Some(self.round_trip.map_or(took, |it| it.min(took))), 0);
+        self.round_trip = Some(self.round_trip.map_or(took, |it| it.min(took)));
+        self.abandoned = 0;
         let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
         if (sent.follows_another || !self.is_empty()) && !partitions().all(continues_log) {
             return Err(NoResponse::Overlapping);
@@ -207,7 +210,8 @@ impl Pipeline {
         }
         let has_records = || bytes > 0 || partitions().any(|data| !data.references.is_empty());
         if self.is_queued && (response.responses.is_empty() || is_near_limit) {
-            (self.wants_spares, self.next_at) = (false, None);
+            self.wants_spares = false;
+            self.next_at = None;
         } else if self.is_queued {
             self.wants_spares |= has_records();
         }

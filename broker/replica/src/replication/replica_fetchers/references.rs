@@ -64,7 +64,8 @@ fn merge(referenced: Vec<Option<Batch>>, sent: Bytes) -> Option<Bytes> {
     }
     all.sort_by_key(|batch| batch.header.base_offset);
     let continues = |two: &[Batch]| {
-        let (first, second) = (&two[0].header, &two[1].header);
+        let first = &two[0].header;
+        let second = &two[1].header;
         first.next_offset() == second.base_offset && first.leader_epoch == second.leader_epoch
     };
     if !sent.rest().is_empty() || !all.windows(2).all(continues) {

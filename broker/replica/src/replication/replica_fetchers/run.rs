@@ -79,7 +79,8 @@ async fn exchange(
     pipeline: &mut Pipeline,
     due: &mut DueList,
 ) -> Result<bool, NoResponse> {
-    let (clock, version) = (context.host.clock(), due.version());
+    let clock = context.host.clock();
+    let version = due.version();
     let sent = tokio::select! {
         biased;
         sent = pipeline.send(context, due) => sent,
@@ -97,7 +98,8 @@ async fn exchange(
             () = until_overdue(clock, (fetcher, version), &mut changed_at, grace_period) => return Ok(false),
         };
         let Some(response) = response? else { break };
-        let (mut responses, began) = (fetch::match_responses(&due.items, response), clock.now());
+        let mut responses = fetch::match_responses(&due.items, response);
+        let began = clock.now();
         responses.retain_mut(|(index, data)| {
             let is_complete = data.references.is_empty()
                 || references::resolve(
@@ -165,7 +167,8 @@ fn connect<'a>(
     let broker = image.cluster.broker(leader)?;
     let endpoint = broker.listener(&context.listener)?;
     if line.as_ref().is_none_or(|line| line.host != endpoint.host || line.port != endpoint.port) {
-        let (host, port) = (endpoint.host.clone(), endpoint.port);
+        let host = endpoint.host.clone();
+        let port = endpoint.port;
         let options = NodeOptions {
             request_timeout: limits.call_timeout,
             reconnect_wait_min: bounds::REPLICA_RETRY_WAIT_MIN,
@@ -186,7 +189,8 @@ async fn apply_response(
     item: &FetchItem,
     data: PartitionData,
 ) -> bool {
-    let (followed, partition) = (&item.followed, &item.followed.partition);
+    let followed = &item.followed;
+    let partition = &item.followed.partition;
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => follow(context, item, data).await,
         // Boxed, because these rare futures would enlarge that of every partition.
@@ -200,7 +204,8 @@ async fn apply_response(
     {
         Box::pin(isr_changes::request_withdrawal(&context.link, partition, registered)).await;
     }
-    let (now, is_done) = (context.host.clock().now(), done.is_ok());
+    let now = context.host.clock().now();
+    let is_done = done.is_ok();
     match done {
         Ok(()) => fetcher.succeeded(followed),
         // The response belongs to an earlier role or leader epoch.
@@ -284,7 +289,8 @@ async fn out_of_range(context: &FetcherContext, node: &Node, item: &FetchItem) -
     let followed = &item.followed;
     let start = fetch::offset(context, node, followed, fetch::EARLIEST).await?;
     let end = fetch::offset(context, node, followed, fetch::LATEST).await?;
-    let (topic, partition) = (&followed.partition.topic, followed.partition.id.partition);
+    let topic = &followed.partition.topic;
+    let partition = followed.partition.id.partition;
     logging::info!(%topic, partition, %start, %end, here = item.position.offset.0, "fetch offset is outside the range of the leader's log");
     Ok(followed.partition.truncate_out_of_range(followed.leader_epoch, (start, end)).await?)
 }

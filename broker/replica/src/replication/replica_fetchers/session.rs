@@ -55,7 +55,8 @@ impl FetchSession {
         if !self.is_open() {
             self.sent = wanted.iter().copied().collect();
             let first = self.first % wanted.len().max(1);
-            let (named, forgotten) = ((first..wanted.len()).chain(0..first).collect(), BTreeMap::new());
+            let named = (first..wanted.len()).chain(0..first).collect();
+            let forgotten = BTreeMap::new();
             return SessionUpdate { session_id: self.id, session_epoch: INITIAL_EPOCH, named, forgotten };
         }
         let mut update = self.next_changed(wanted.iter().copied().enumerate());

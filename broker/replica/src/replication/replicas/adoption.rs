@@ -46,10 +46,10 @@ pub struct Adoption {
 }
 
 #[derive(Default)]
-pub struct Adoptions(Mutex<State>);
+pub struct Adoptions(Mutex<AdoptionState>);
 
 #[derive(Default)]
-struct State {
+struct AdoptionState {
     requested: BTreeMap<PartitionId, Adoption>,
     /// The offsets of adopted logs that are not open yet.
     unopened: BTreeMap<PartitionId, std::ops::Range<i64>>,
@@ -112,7 +112,9 @@ impl Replicas {
         if !self.write_checkpoints(&CheckpointKind::ALL).await {
             return Err(AdoptionError::Checkpoints);
         }
-        let (job_dir, from, name) = (Arc::clone(dir), stray.clone(), topic.clone());
+        let job_dir = Arc::clone(dir);
+        let from = stray.clone();
+        let name = topic.clone();
         let job = dir
             .disk
             .run_slow(move |fs| job_dir.files.reinstate(fs, &from, (&name, id.partition), id.topic_id));
@@ -133,7 +135,8 @@ pub(super) fn open(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<Log, OpenError> {
-    let (log_start_offset, recovery_point) = (offsets.start, offsets.end);
+    let log_start_offset = offsets.start;
+    let recovery_point = offsets.end;
     let files = LogFiles {
         recovery_point,
         log_start_offset,

@@ -52,8 +52,10 @@ impl Replicas {
             let Some(partition) = removed else { continue };
             partition.retire();
             self.fetchers.follow(image, vec![(Arc::clone(&partition), None)]);
-            let (disk, delay) = (partition.disk(), self.delete_delay(image));
-            let (host, log_dirs) = (self.host.clone(), Arc::clone(&self.log_dirs));
+            let disk = partition.disk();
+            let delay = self.delete_delay(image);
+            let host = self.host.clone();
+            let log_dirs = Arc::clone(&self.log_dirs);
             let mut deletion = Box::pin(remove_log(host, log_dirs, partition, removal, delay));
             if disk.unless_stalled(&mut deletion).await.is_none() {
                 // Its job is queued, so it precedes that of a new log with the same name.
@@ -180,11 +182,13 @@ async fn remove_log(
     removal: Removal,
     delay: Duration,
 ) {
-    let (topic, index) = (&partition.topic, partition.id.partition);
+    let topic = &partition.topic;
+    let index = partition.id.partition;
     loop {
         let Some(dir) = log_dirs.dir(&partition.place().log_dir).cloned() else { return };
         let unique = Uuid::from_random(|| host.entropy().u128());
-        let (job_dir, retired) = (Arc::clone(&dir), Arc::clone(&partition));
+        let job_dir = Arc::clone(&dir);
+        let retired = Arc::clone(&partition);
         match dir.disk.run_slow(move |fs| rename(fs, &job_dir, &retired, removal, unique)).await {
             Ok(Ok(Renamed::Elsewhere)) => continue,
             Ok(Ok(Renamed::Deleted(log, authority))) => {
@@ -210,7 +214,8 @@ fn rename(fs: &Fs, dir: &Dir, retired: &Partition, removal: Removal, unique: Uui
     // Background tasks may still hold the partition. Its open files would keep their disk space.
     retired.place().access.revoke();
     log.rest();
-    let (topic, index) = (retired.topic.as_str(), retired.id.partition);
+    let topic = retired.topic.as_str();
+    let index = retired.id.partition;
     if removal == Removal::SetAside && log.log_end_offset() > Offset::ZERO {
         // A log that cannot be closed still has records.
         let _ = log.close(fs);

@@ -44,7 +44,8 @@ pub(crate) async fn append(
     let full_dir = dir.filter(|dir| bytes > dir.room.spare_bytes(writer_of(&partition.topic)));
     if let Some(dir) = full_dir {
         dir.room.paused.pause(partition.id, bytes, context.host.clock().now());
-        (replicated.records, replicated.append_marks) = (Bytes::new(), Vec::new());
+        replicated.records = Bytes::new();
+        replicated.append_marks = Vec::new();
     }
     let _write = dir.map(|dir| dir.room.spend(replicated.records.len() as u64));
     partition.append_as_follower(replicated).await?;
@@ -58,7 +59,8 @@ pub(crate) async fn logs_that_fit<T>(
     logs: Vec<T>,
     name_of: impl Fn(&T) -> (PartitionId, Str),
 ) -> Vec<T> {
-    let (of_job, names): (_, Vec<_>) = (Arc::clone(dir), logs.iter().map(&name_of).collect());
+    let of_job = Arc::clone(dir);
+    let names: Vec<_> = logs.iter().map(&name_of).collect();
     let job = dir.disk.read_slow(move |fs| {
         let room = Room::measure(fs, of_job.files.path())?;
         let mut created = 0;
@@ -87,10 +89,12 @@ fn writer_of(topic: &str) -> Writer {
 
 /// Removes replicas from their ISRs: paused followers, those without a log, and coordinators that cannot write.
 pub(super) async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
-    let (clock, room) = (logs.host.clock(), &dir.room);
+    let clock = logs.host.clock();
+    let room = &dir.room;
     let warnings = WarningLimiter::new(clock, 1, WARNING_INTERVAL);
     loop {
-        let (now, is_exhausted) = (clock.now(), room.is_exhausted());
+        let now = clock.now();
+        let is_exhausted = room.is_exhausted();
         // After a stall, logs are also postponed for a moment.
         let lacks_logs = room.lacks_room_for_logs.load(Ordering::Relaxed);
         let unopened = if lacks_logs { unopened_in(logs, dir) } else { Vec::new() };
@@ -102,7 +106,8 @@ pub(super) async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir
             continue;
         }
         if warnings.admit().is_some() {
-            let (dir, free_bytes) = (dir.files.path().display(), room.free_bytes());
+            let dir = dir.files.path().display();
+            let free_bytes = room.free_bytes();
             logging::warn!(%dir, free_bytes, "replicas pause and leave their ISRs until disk space is available (weir.log.dir.reserve.bytes)");
         }
         let must_leave = |partition: &Arc<Partition>| match partition.role() {
