@@ -217,6 +217,23 @@ impl ProducerState {
         Err(ProducerError::OutOfOrderSequence { producer_id: id, expected, found })
     }
 
+    /// The producer id and the last known offset of each open transaction.
+    pub(crate) fn ends_of_open_transactions(&self) -> Vec<(i64, i64)> {
+        let end = |(id, producer): (&i64, &Producer)| {
+            let first = producer.transaction_first_offset?;
+            Some((*id, producer.batches.back().map_or(first, |batch| batch.last_offset.max(first))))
+        };
+        self.producers.iter().filter_map(end).collect()
+    }
+
+    pub(crate) fn forget_transaction(&mut self, producer_id: i64) {
+        if let Some(first) =
+            self.producers.get_mut(&producer_id).and_then(|it| it.transaction_first_offset.take())
+        {
+            self.open.remove(&first);
+        }
+    }
+
     /// Whether the producer has an open transaction in this epoch. Fails if the epoch is stale.
     pub(crate) fn is_in_transaction(&self, producer_id: i64, epoch: i16) -> Result<bool, ProducerError> {
         let Some(producer) = self.producers.get(&producer_id) else { return Ok(false) };

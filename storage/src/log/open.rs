@@ -27,7 +27,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
-use crate::segment::Segment;
+use crate::segment::{self, Segment};
 use crate::txn_index::AbortedTransaction;
 use crate::verification::Verifications;
 
@@ -241,11 +241,37 @@ impl Log {
                 }
             }
         }
+        if from < self.landmarks.gaps_end() && !self.lacks_producer_batches {
+            self.end_compacted_transactions(fs)?;
+        }
         // The replayed transactions must not hold the last stable offset until the high watermark next moves.
         self.producers.advance_high_watermark(self.high_watermark);
         // Replace the damaged indexes of segments that have no batch after `from`.
         for segment in self.segments.iter_mut().filter(|segment| segment.txn_index.is_damaged()) {
             segment.txn_index.replace(fs, &[])?;
+        }
+        Ok(())
+    }
+
+    /// A snapshot may have an open transaction whose batches and marker a later compaction has removed. Compaction never
+    /// touches a transaction that is still open.
+    fn end_compacted_transactions(&mut self, fs: &Fs) -> io::Result<()> {
+        for (id, last_offset) in self.producers.ends_of_open_transactions() {
+            let is_removed = if last_offset < self.local_log_start_offset {
+                last_offset < self.log_start_offset
+            } else {
+                let at = self.segment_of(last_offset);
+                match self.segments[at].find(fs, last_offset)? {
+                    segment::Found::Batch(it) => {
+                        it.header.base_offset.0 > last_offset || !it.header.has_producer_id()
+                    }
+                    segment::Found::Damage(_) => false,
+                    segment::Found::End => true,
+                }
+            };
+            if is_removed {
+                self.producers.forget_transaction(id);
+            }
         }
         Ok(())
     }

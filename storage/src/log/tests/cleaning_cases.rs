@@ -263,3 +263,37 @@ fn a_copy_that_starts_in_a_gap_confirms_no_record_of_that_gap() {
         assert_eq!(copy.certain_end_of_leader_epoch(2), Some((2, Offset(300))));
     });
 }
+
+/// After a crash, the checkpoint of the recovery point can be older than a compaction.
+#[test]
+fn an_old_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        append(&mut log, fs, &idempotent(0, true), &config);
+        log.roll(fs).expect("rolled");
+        let path = crate::producer_snapshot::path(log.dir(), 1);
+        let snapshot = fs.read_to_end(&path).expect("a roll writes it");
+        let abort = end_transaction_batch(false, ProducerId(9), 1, 0, 1);
+        log.append_own(fs, abort, LeaderEpoch(0), 1, &config).expect("appended");
+        for tag in 0..4 {
+            append(&mut log, fs, &keyed("k", tag), &config);
+            log.roll(fs).expect("rolled");
+            clean(&mut log, fs, &config).expect("cleaned");
+        }
+        let options = BatchOptions {
+            producer_id: ProducerId(10),
+            producer_epoch: 0,
+            base_sequence: 0,
+            transactional: true,
+            ..BatchOptions::default()
+        };
+        let mut still_open = BatchBuilder::new(options);
+        still_open.append(1, Some(b"k"), None, &[]);
+        append(&mut log, fs, &still_open.finish().to_bytes(), &config);
+        fs.atomic_write(&path, &snapshot).expect("written");
+        log.rebuild_producers(fs, 1).expect("rebuilt");
+        log.set_high_watermark(log.log_end_offset());
+        assert_eq!(log.last_stable_offset(), Offset(6));
+    });
+}
