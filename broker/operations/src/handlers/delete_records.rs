@@ -127,11 +127,12 @@ async fn followed(
         let moved = partition.log_start_moved();
         let image = broker.metadata.current();
         let low_watermark = partition.low_watermark(|id| counts(&image, id));
-        if low_watermark >= start {
-            return Ok(low_watermark);
-        }
+        // A former leader has forgotten its followers, so the value would be only its own.
         if partition.role() != Role::Leader {
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if low_watermark >= start {
+            return Ok(low_watermark);
         }
         if broker.host.clock().timeout_at(deadline, moved).await.is_err() {
             return Err(ErrorCode::RequestTimedOut);

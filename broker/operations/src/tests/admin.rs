@@ -10,6 +10,7 @@ use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartiti
 use protocol::messages::{
     DeleteRecordsRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeProducersRequest,
     DescribeTopicPartitionsRequest, ListConfigResourcesRequest, OffsetForLeaderEpochRequest,
+    RegisterBrokerRecord,
 };
 
 use super::*;
@@ -285,5 +286,24 @@ fn records_that_are_too_old_or_too_many_are_deleted_in_time() {
         assert_eq!(rig.produce("t", 1, batch(&["d"]).to_bytes()).await.base_offset, 3);
         assert_eq!(code(rig.fetch(&fetch_request("small", 0)).await.error_code), ErrorCode::OffsetOutOfRange);
         assert_eq!(records(&rig.fetch(&fetch_request("forever", 0)).await).len(), 1, "-1 is no limit");
+    });
+}
+
+#[test]
+fn a_former_leader_does_not_confirm_a_deletion_that_its_follower_lacks() {
+    with_broker(&[], async |rig: Rig| {
+        let broker_epoch = rig.controller.image().end_offset;
+        let follower =
+            RegisterBrokerRecord { broker_id: 2, broker_epoch, fenced: false, ..Default::default() };
+        rig.controller.append(vec![follower.into()]);
+        rig.topic("t", &[1, 2], &[]).await;
+        rig.produce("t", 1, batch(&["a"]).to_bytes()).await;
+        rig.call(12, &FetchRequest { replica_id: 2, ..fetch_request("t", 1) }).await;
+        let election = async {
+            rig.host.clock().sleep(Duration::from_millis(300)).await;
+            super::transactions::elect(&rig, &rig.broker.replicas.all()[0], 2).await;
+        };
+        let (deleted, ()) = tokio::join!(delete(&rig, 2, "t", 0, 1), election);
+        assert_eq!(deleted, (ErrorCode::NotLeaderOrFollower, -1));
     });
 }
