@@ -506,3 +506,35 @@ fn only_a_librdkafka_producer_whose_offsets_do_not_arrive_is_disconnected() {
         });
     }
 }
+
+/// The leader has its marker at offset 1, and has deleted both offsets before this replica could compare them.
+#[test]
+fn a_follower_forgets_a_transaction_in_a_tail_that_no_leader_has_confirmed() {
+    with_broker(&[], async |rig: Rig| {
+        rig.topic("t", &[1, 2], &[]).await;
+        let partition = replica(&rig);
+        let settings = rig.broker.logs.settings(&partition, &rig.broker.metadata.applied());
+        let follow = async |offset, mut batch: Batch, log_start, high_watermark| {
+            let leader_epoch = partition.leader_epoch();
+            batch.header.base_offset = Offset(offset);
+            batch.header.leader_epoch = LeaderEpoch(leader_epoch);
+            let replicated = Replicated {
+                leader_epoch,
+                offset: Offset(offset),
+                records: batch.to_bytes(),
+                high_watermark: Offset(high_watermark),
+                log_start: Offset(log_start),
+                settings: Arc::clone(&settings),
+                now_ms: TIME_MS,
+                append_marks: Vec::new(),
+            };
+            partition.append_as_follower(replicated).await.unwrap();
+        };
+        elect(&rig, &partition, 2).await;
+        follow(0, data(1, 0), 0, 1).await;
+        follow(1, data(1, 1), 0, 1).await;
+        elect(&rig, &partition, 2).await;
+        follow(2, batch(&["later"]), 2, 3).await;
+        assert_eq!(partition.offsets().last_stable, Offset(3));
+    });
+}

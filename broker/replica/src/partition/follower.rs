@@ -188,6 +188,9 @@ impl Partition {
         if log.log_end_offset() != offset {
             return Err(FollowError::Stale);
         }
+        if ends_unconfirmed(&log, log_start, leader_epoch) {
+            log.truncate_fully_and_start_at(fs, log_start, Authority::LogStart)?;
+        }
         begin_within_batch(fs, &mut log, &records)?;
         log.adopt_append_marks(&append_marks);
         let bytes = records.len() as u64;
@@ -293,6 +296,14 @@ impl Partition {
         });
         restarted.await?
     }
+}
+
+/// Whether the log ends with uncommitted records of an earlier leader, at offsets that the current one has deleted. They
+/// may diverge unnoticed. Nobody can read them, but a transaction that they leave open would never end here.
+fn ends_unconfirmed(log: &Log, leader_log_start: Offset, leader_epoch: i32) -> bool {
+    log.log_end_offset() == leader_log_start
+        && log.high_watermark() < leader_log_start
+        && log.last_record_epoch() != Some(leader_epoch)
 }
 
 /// Moves the start of an empty log back to the start of the first batch. The leader's log start offset can be inside a
