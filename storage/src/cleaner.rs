@@ -19,7 +19,7 @@
 //! | a record of an aborted transaction | never |
 //! | a transaction marker | while a batch of its transaction remains, and then like a tombstone |
 //! | the last batch of a producer or of the log | at least as an empty batch, for the next sequence number or offset |
-//! | the first batch of a leader epoch after 0 | at least as an empty batch. A new replica learns from it where the previous epoch ends, which a leader needs to find diverged followers |
+//! | the two batches at a change of the leader epoch | at least as empty batches. A new replica learns from them where each epoch ends, which a leader needs to find diverged followers |
 //!
 //! **Invariant:** the cleaner only reads the log. A failed or cancelled cleaning leaves only files in its own
 //! directory.
@@ -100,6 +100,8 @@ pub(crate) struct Plan {
     /// The batch that ends here is kept, at least as an empty batch. Later batches could still be lost, and a new
     /// replica would then need it to reach the log end.
     pub(crate) last_kept_end: Option<i64>,
+    /// The first offsets of the leader epochs after 0, in order.
+    pub(crate) epoch_starts: Vec<i64>,
     /// The number of truncations and repairs of the log. Another one invalidates the plan.
     pub(crate) cuts: u64,
     pub(crate) now_ms: i64,
@@ -153,8 +155,6 @@ pub struct Cleaning {
     known_to: i64,
     is_known: bool,
     survivors: Survivors,
-    /// The leader epoch of the batch that step 2 has read last.
-    previous_epoch: i32,
     output: Option<Output>,
     stats: CleaningStats,
 }
@@ -184,7 +184,6 @@ impl Cleaning {
             known_to: plan.first_dirty,
             is_known: false,
             survivors: Survivors::new(plan.first_dirty..end.max(plan.first_dirty)),
-            previous_epoch: 0,
             output: None,
             stats: CleaningStats::default(),
             plan,
@@ -303,8 +302,9 @@ impl Cleaning {
             Item::Batch(header, payload) => {
                 let is_last = is_last_of_producer(&self.plan.producers, &header)
                     || self.plan.last_kept_end == Some(header.next_offset().0);
-                let begins_epoch = header.leader_epoch.0 > self.previous_epoch;
-                self.previous_epoch = header.leader_epoch.0;
+                let bounds_epoch = [header.base_offset, header.next_offset()]
+                    .iter()
+                    .any(|offset| self.plan.epoch_starts.binary_search(&offset.0).is_ok());
                 let is_over = payload.is_none();
                 let payload = payload.unwrap_or_default();
                 let left = if header.is_control() {
@@ -322,7 +322,7 @@ impl Cleaning {
                 };
                 let left = match left {
                     Retained::None if is_last => replaced(&header, header.emptied()),
-                    Retained::None if begins_epoch => replaced(&header, without_producer(&header)),
+                    Retained::None if bounds_epoch => replaced(&header, without_producer(&header)),
                     left => left,
                 };
                 output.is_changed |= left != Retained::All;

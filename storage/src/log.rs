@@ -323,8 +323,8 @@ impl Log {
         self.leader_epochs.end_of(epoch, self.log_end_offset).map(|(e, o)| (e, Offset(o)))
     }
 
-    /// Like `end_of_leader_epoch`, but only as far as another replica can rely on it. If the log start has moved into a
-    /// gap that compaction left, the first listed epoch may have begun anywhere before its first batch.
+    /// Like `end_of_leader_epoch`, for a follower. If this log was copied with a gap at its start, it lists its first epoch
+    /// too late. The gap belongs to that epoch, because compaction keeps the last batch of each earlier one.
     pub fn certain_end_of_leader_epoch(&self, epoch: i32) -> Option<(i32, Offset)> {
         let (found, end) = self.end_of_leader_epoch(epoch)?;
         let follows_unknown_gap = self.log_start_offset > 0

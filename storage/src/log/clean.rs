@@ -77,10 +77,15 @@ impl Log {
     /// When the sync fails. The log is then offline.
     pub fn finish_cleaning(&mut self, fs: &Fs, end: CleanedEnd) -> io::Result<()> {
         self.guarded(|log| fs.sync_dir(&log.dir))?;
-        if end.cuts == self.cuts + self.repairs {
+        if end.cuts == self.rewrites() {
             self.cleaned_to = end.offset.0;
         }
         Ok(())
+    }
+
+    /// Each truncation or repair invalidates a running cleaning.
+    fn rewrites(&self) -> u64 {
+        self.cuts + self.repairs
     }
 
     fn first_dirty(&self) -> i64 {
@@ -165,12 +170,18 @@ impl Log {
         let last_kept_end = sources.last().map(|last| last.end).filter(|end| *end >= kept_end);
         let plan = Plan {
             last_kept_end,
+            epoch_starts: self
+                .leader_epochs()
+                .iter()
+                .filter(|(epoch, _)| *epoch > 0)
+                .map(|(_, start)| *start)
+                .collect(),
             dir: self.dir.clone(),
             sources,
             first_dirty: self.first_dirty(),
             aborted,
             producers: producers.collect(),
-            cuts: self.cuts + self.repairs,
+            cuts: self.rewrites(),
             now_ms,
         };
         Ok(Cleaning::new(plan, rules))
@@ -206,7 +217,7 @@ impl Log {
             let is_there = present.take(cleaned.sources.len()).eq(cleaned.sources.iter().copied());
             if !is_there
                 || first + cleaned.sources.len() >= log.segments.len()
-                || log.cuts + log.repairs != cleaned.cuts
+                || log.rewrites() != cleaned.cuts
             {
                 fs.remove_dir_all(&cleaning_dir(&log.dir))?;
                 return Ok(false);

@@ -224,6 +224,9 @@ impl Log {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
             self.names_changed += 1;
         }
+        if from < self.landmarks.gaps_end() {
+            self.end_compacted_transactions(fs)?;
+        }
         let was_incomplete = std::mem::take(&mut self.lacks_producer_batches);
         self.bytes_since_snapshot = 0;
         if from < self.log_end_offset {
@@ -240,9 +243,6 @@ impl Log {
                     self.note_found_again(fs, at, &aborted)?;
                 }
             }
-        }
-        if from < self.landmarks.gaps_end() && !self.lacks_producer_batches {
-            self.end_compacted_transactions(fs)?;
         }
         // The replayed transactions must not hold the last stable offset until the high watermark next moves.
         self.producers.advance_high_watermark(self.high_watermark);

@@ -256,10 +256,11 @@ fn a_copy_of_a_compacted_log_knows_where_each_epoch_ends() {
 }
 
 #[test]
-fn a_copy_that_starts_in_a_gap_confirms_no_record_of_that_gap() {
+fn a_copy_that_starts_in_a_gap_knows_the_epoch_of_that_gap() {
     on_disk(|fs| {
         let copy = copy_of_compacted_log(fs, Offset(110));
         assert_eq!(copy.certain_end_of_leader_epoch(0), Some((0, Offset(110))));
+        assert_eq!(copy.certain_end_of_leader_epoch(1), Some((1, Offset(200))));
         assert_eq!(copy.certain_end_of_leader_epoch(2), Some((2, Offset(300))));
     });
 }
@@ -282,8 +283,8 @@ fn an_old_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
             clean(&mut log, fs, &config).expect("cleaned");
         }
         let options = BatchOptions {
-            producer_id: ProducerId(10),
-            producer_epoch: 0,
+            producer_id: ProducerId(9),
+            producer_epoch: 1,
             base_sequence: 0,
             transactional: true,
             ..BatchOptions::default()
