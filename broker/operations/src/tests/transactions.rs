@@ -536,5 +536,20 @@ fn a_follower_forgets_a_transaction_in_a_tail_that_no_leader_has_confirmed() {
         elect(&rig, &partition, 2).await;
         follow(2, batch(&["later"]), 2, 3).await;
         assert_eq!(partition.offsets().last_stable, Offset(3));
+
+        let idempotent = BatchOptions {
+            producer_id: ProducerId(5),
+            producer_epoch: 0,
+            base_sequence: 0,
+            ..Default::default()
+        };
+        follow(3, batch_of(&["a"], idempotent), 2, 3).await;
+        elect(&rig, &partition, 2).await;
+        follow(4, batch(&["b"]), 4, 5).await;
+        assert_eq!(
+            partition.producers().await.unwrap().len(),
+            1,
+            "without a transaction, the producers stay"
+        );
     });
 }

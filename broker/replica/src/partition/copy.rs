@@ -92,7 +92,7 @@ impl LockedCopy<'_> {
         // The topic may have had local records before it became a copy. A local epoch must not precede older epochs.
         log.forget_empty_epochs();
         let log_start = log.log_start_offset();
-        begin_within_batch(fs, log, &records)?;
+        begin_within_batch(fs, log, log_start, &records)?;
         let appended = log.append_copied(fs, records, now_ms, &self.status.settings.log)?;
         // The source has deleted the records of the first batch that precede its log start offset.
         if log_start <= log.log_end_offset() {

@@ -188,10 +188,10 @@ impl Partition {
         if log.log_end_offset() != offset {
             return Err(FollowError::Stale);
         }
-        if ends_unconfirmed(&log, log_start, leader_epoch) {
+        if may_have_missed_marker(&log, log_start, leader_epoch) {
             log.truncate_fully_and_start_at(fs, log_start, Authority::LogStart)?;
         }
-        begin_within_batch(fs, &mut log, &records)?;
+        begin_within_batch(fs, &mut log, log_start, &records)?;
         log.adopt_append_marks(&append_marks);
         let bytes = records.len() as u64;
         let appended = log.append_as_follower(fs, records, LeaderEpoch(leader_epoch), now_ms, &settings.log);
@@ -298,19 +298,25 @@ impl Partition {
     }
 }
 
-/// Whether the log ends with uncommitted records of an earlier leader, at offsets that the current one has deleted. They
-/// may diverge unnoticed. Nobody can read them, but a transaction that they leave open would never end here.
-fn ends_unconfirmed(log: &Log, leader_log_start: Offset, leader_epoch: i32) -> bool {
+/// Whether a transaction is open after uncommitted records of an earlier leader, at offsets that the current one has
+/// deleted. The leader's marker may have been at one of them, and the transaction would then never end here.
+fn may_have_missed_marker(log: &Log, leader_log_start: Offset, leader_epoch: i32) -> bool {
     log.log_end_offset() == leader_log_start
         && log.high_watermark() < leader_log_start
         && log.last_record_epoch() != Some(leader_epoch)
+        && log.producers().open_transaction_count() > 0
 }
 
-/// Moves the start of an empty log back to the start of the first batch. The leader's log start offset can be inside a
-/// batch, and the leader sends whole batches.
-pub(super) fn begin_within_batch(fs: &Fs, log: &mut Log, records: &Bytes) -> std::io::Result<()> {
+/// Moves a log without readable records back to the start of the first batch. The leader's log start offset can be inside
+/// a batch, and the leader sends whole batches.
+pub(super) fn begin_within_batch(
+    fs: &Fs,
+    log: &mut Log,
+    source_start: Offset,
+    records: &Bytes,
+) -> std::io::Result<()> {
     let end = log.log_end_offset();
-    if log.log_start_offset() != end {
+    if log.log_start_offset().max(source_start) < end {
         return Ok(());
     }
     let first = batches(records.clone()).next().and_then(Result::ok).map(|batch| batch.header);

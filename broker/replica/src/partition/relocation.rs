@@ -158,7 +158,8 @@ impl LogCopy {
                 let mut bytes = vec![0; region.length as usize];
                 region.file.read_exact_at(&mut bytes, region.position).map_err(RelocationError::Source)?;
                 let records = Bytes::from(bytes);
-                begin_within_batch(fs, &mut self.log, &records).map_err(io)?;
+                let log_start = self.log.log_start_offset();
+                begin_within_batch(fs, &mut self.log, log_start, &records).map_err(io)?;
                 self.log.append_copied(fs, records, now_ms, &self.settings.log)?;
                 Ok(region.length)
             }
