@@ -6,7 +6,7 @@
 //! Metrics with a fixed number of series use the `prometheus` crate (`text.rs`). The others, and those of requests, are
 //! streamed (`exposition.rs`).
 //!
-//! **Invariant:** `metrics/names.rs` defines all names. Streamed series are not registered, so they disappear with the
+//! **Invariant:** `names.rs` defines all names. Streamed series are not registered, so they disappear with the
 //! object that they describe. The counts of a deleted topic remain in the totals over all topics.
 
 mod counters;

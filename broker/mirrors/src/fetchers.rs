@@ -150,7 +150,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             Ok(responses) => {
                 note_responses(&copying, &due, &responses, &mut starts);
                 let work =
-                    responses.into_iter().map(|(item, data)| take_over(&copying, &fetcher, item, data));
+                    responses.into_iter().map(|(item, data)| apply_response(&copying, &fetcher, item, data));
                 let done = join_all(work).await;
                 if done.iter().any(|(_, is_done)| !is_done) {
                     line.session.restart();
@@ -245,7 +245,7 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
 type Skip = Option<(PartitionId, Offset)>;
 
 /// Applies the source's response for one partition. Returns false if it was not applied.
-async fn take_over(
+async fn apply_response(
     copying: &Copying,
     fetcher: &Fetcher,
     item: CopyItem,

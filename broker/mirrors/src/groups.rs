@@ -325,7 +325,10 @@ fn is_copy(image: &Image, mirror: &Mirror, (topic, partition): &TopicPartition) 
 mod tests {
     use std::time::Duration;
 
+    use host::Instant;
+
     use super::*;
+    use crate::group_progress::Arrivals;
 
     fn at(offset: i64) -> CommittedOffset {
         CommittedOffset { offset, leader_epoch: 1, metadata: Str::default() }

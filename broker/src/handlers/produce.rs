@@ -48,6 +48,7 @@ use self::duplicates::merge_duplicates;
 use self::response::{accepted, explained, failed, pending, topic_response};
 use self::verification::Target;
 use self::waiting::{BatchStage, PendingCommit, Waiting};
+use super::standby;
 use crate::broker::Broker;
 
 /// KIP-516.
@@ -62,7 +63,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let image = broker.metadata.current();
     let timeout_ms = request.timeout_ms;
     let received = OnceLock::new();
-    let is_stopped = paired::is_stopped(&broker, &cx);
+    let is_stopped = standby::close_if_retired(&cx) || broker.check_access(&cx).is_err();
     let produce = Produce { broker: &broker, cx: &cx, is_stopped, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
@@ -149,7 +150,7 @@ struct Produce<'a> {
     broker: &'a Arc<Broker>,
     cx: &'a Context,
     image: &'a Image,
-    /// The cluster is in a pair, and does not accept writes.
+    /// The cluster accepts no writes, or has refused an earlier request of this connection for that reason.
     is_stopped: bool,
     acks: i16,
     timeout_ms: i32,

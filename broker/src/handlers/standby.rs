@@ -40,3 +40,12 @@ pub(super) fn retire_connection(cx: &Context) {
         cx.disconnect();
     }
 }
+
+/// Returns whether `retire_connection` was called for an earlier request.
+pub(super) fn close_if_retired(cx: &Context) -> bool {
+    let is_retired = cx.peer().first_rejected.get().is_some();
+    if is_retired {
+        cx.disconnect();
+    }
+    is_retired
+}

@@ -36,6 +36,8 @@ fn changes_denials_and_failed_authentications_are_audited() {
         assert!(cluster.client(&alice, &["produce", "wages"], "raise\n").code != 0);
     }
     assert!(cluster.client(&alice, &["topic", "delete", "wages"], "").code != 0);
+    let denied = cluster.client(&alice, &["cluster", "balancer"], "");
+    assert!(denied.err.contains("User:alice lacks Describe on the cluster"), "{denied:?}");
     let stranger = cluster.client_file("stranger", "SCRAM-SHA-512", "alice", "another-secret");
     assert!(cluster.client(&stranger, &["topic", "list"], "").code != 0);
     is_in_topic(&cluster);
@@ -55,6 +57,7 @@ fn changes_denials_and_failed_authentications_are_audited() {
     assert_eq!((&deleted["principal"], &deleted["address"]), (&"User:alice".into(), &"127.0.0.1".into()));
     assert_eq!(deleted["errors"]["TOPIC_AUTHORIZATION_FAILED"], 1, "{deleted}");
     let refused = of(&lines, "refusal");
+    assert!(refused.iter().any(|line| line["request"] == "Balancer"), "{refused:?}");
     let of_wages = refused.iter().filter(|line| line["request"] == "Produce").count();
     assert!(of_wages <= 1, "the same within a minute is written once: {refused:?}");
     assert!(

@@ -1,7 +1,7 @@
 //! Tests the series in `/metrics` and their lifetime.
 
-use metrics::exposition::Pages;
-use metrics::{MetricsText, names};
+use ::metrics::exposition::Pages;
+use ::metrics::{MetricsText, names};
 use protocol::batch::end_transaction_batch;
 use protocol::ids::ProducerId;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

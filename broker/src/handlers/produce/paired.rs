@@ -7,21 +7,10 @@ use protocol::batch::BatchHeader;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, Str};
-use wire::Context;
 
 use super::admission::STOPPED;
 use super::{Produce, records, written_topics};
-use crate::broker::Broker;
 use crate::handlers::standby::retire_connection;
-
-/// Whether the batches of a request must be rejected.
-pub(super) fn is_stopped(broker: &Broker, cx: &Context) -> bool {
-    let is_retired = cx.peer().first_rejected.get().is_some();
-    if is_retired {
-        cx.disconnect();
-    }
-    is_retired || broker.check_access(cx).is_err()
-}
 
 impl Produce<'_> {
     pub(super) async fn finish_in_pair(&self, request: &ProduceRequest, response: &mut ProduceResponse) {
