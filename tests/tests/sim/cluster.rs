@@ -95,7 +95,7 @@ fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
 #[test]
 fn sim_finds_brokers_that_ignore_leader_epochs() {
     let broker = broker::Broken { ignores_epochs: true, ..Default::default() };
-    find(13, Broken { broker, ..Default::default() }, "a reader got the high watermark");
+    find(31, Broken { broker, ..Default::default() }, "a reader got the high watermark");
 }
 
 #[test]
