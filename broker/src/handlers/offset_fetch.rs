@@ -122,14 +122,12 @@ fn start_group(
             }
         }
     }
-    // An admin client sends no member id or epoch.
-    let names_itself = group.member_id.is_some() || group.member_epoch >= 0;
-    let member = names_itself.then(|| (group.member_id.clone().unwrap_or_default(), group.member_epoch));
     // A consumer must not get the old offsets of a replaced coordinator. Lists of all offsets need no other node.
     let needs_latest = require_stable || (is_only_group && partitions.is_some() && !is_for_retention);
     let confirmation =
         needs_latest.then(|| broker.groups.confirmation(&group.group_id, broker.link_security.as_ref()));
-    let fetch = Fetch { group: group.group_id.clone(), member, partitions, require_stable };
+    let fetch =
+        Fetch { group: group.group_id.clone(), member: member_of(&group), partitions, require_stable };
     let pending = submit(broker, cx, image, fetch, is_only_group);
     let offsets = Box::pin(async move {
         let fetched = pending.await?;
@@ -138,6 +136,12 @@ fn start_group(
         Ok(fetched)
     });
     PendingGroup { group, refused, submitted, offsets }
+}
+
+/// The id and the epoch of the member. An admin client sends neither.
+fn member_of(group: &OffsetFetchRequestGroup) -> Option<(Str, i32)> {
+    let names_itself = group.member_id.is_some() || group.member_epoch >= 0;
+    names_itself.then(|| (group.member_id.clone().unwrap_or_default(), group.member_epoch))
 }
 
 /// Submits the fetch. A consumer that uses `assign()` never joins, so it waits here for a mirror to copy its offsets.
