@@ -22,9 +22,11 @@ struct RemovedReplica {
     /// The last leader epoch in which this broker had it.
     last_epoch: i32,
     removal: Removal,
+    /// It has been in sync again.
+    has_returned: bool,
 }
 
-/// By topic id and partition. A replica that returns is listed until it is in sync.
+/// By topic id and partition.
 #[derive(Debug, Default)]
 pub struct PastRemovals {
     replicas: BTreeMap<PartitionId, RemovedReplica>,
@@ -46,7 +48,7 @@ impl PastRemovals {
                 let id = PartitionId { topic_id: topic.id, partition: change.partition_id };
                 let has_node = |ids: &Option<Vec<i32>>| ids.as_ref().map(|ids| ids.contains(&node_id));
                 if has_node(&change.isr) == Some(true) {
-                    self.replicas.remove(&id);
+                    self.replicas.entry(id).and_modify(|removed| removed.has_returned = true);
                 } else if has_node(&change.replicas) == Some(false) && partition.replicas.contains(&node_id) {
                     self.add(topic, id.partition, partition.leader_epoch);
                 }
@@ -62,7 +64,7 @@ impl PastRemovals {
     }
 
     fn add(&mut self, topic: &Topic, partition: i32, last_epoch: i32) {
-        let removed = RemovedReplica { last_epoch, removal: Removal::Delete };
+        let removed = RemovedReplica { last_epoch, removal: Removal::Delete, has_returned: false };
         self.replicas.insert(PartitionId { topic_id: topic.id, partition }, removed);
         self.names.insert((topic.name.to_string(), partition));
     }
@@ -72,13 +74,15 @@ impl PastRemovals {
     }
 
     pub(crate) fn of_replica(&self, id: PartitionId) -> Option<Removal> {
-        self.replicas.get(&id).map(|removed| removed.removal)
+        self.replicas.get(&id).filter(|removed| !removed.has_returned).map(|removed| removed.removal)
     }
 
     /// None unless a log belongs to a removed replica. A later epoch shows that the replica has returned with that log.
-    pub(crate) fn of_log(&self, partition: i32, log: &LogSummary) -> Option<Removal> {
+    /// `is_surplus` says that the replica has another log, in the log directory that the metadata assigns to it.
+    pub(crate) fn of_log(&self, partition: i32, log: &LogSummary, is_surplus: bool) -> Option<Removal> {
         let removed = self.replicas.get(&PartitionId { topic_id: log.topic_id?, partition })?;
-        (log.last_epoch <= removed.last_epoch).then_some(removed.removal)
+        (log.last_epoch <= removed.last_epoch && (is_surplus || !removed.has_returned))
+            .then_some(removed.removal)
     }
 }
 
@@ -91,6 +95,10 @@ mod tests {
 
     /// Whether broker 1, which had a replica of topic 7 until leader epoch 5, may delete a log after these records.
     fn may_delete(records: &[Record], id_of_log: u128, last_epoch: i32) -> bool {
+        removal(records, id_of_log, last_epoch, false) == Some(Removal::Delete)
+    }
+
+    fn removal(records: &[Record], id_of_log: u128, last_epoch: i32, is_surplus: bool) -> Option<Removal> {
         let image = Image::default().with(&[
             TopicRecord { name: "t".into(), topic_id: Uuid(7), ..Default::default() }.into(),
             PartitionRecord {
@@ -107,7 +115,7 @@ mod tests {
         let mut removals = PastRemovals::default();
         records.iter().for_each(|record| removals.observe(1, &image, record));
         let log = LogSummary { topic_id: Some(Uuid(id_of_log)), last_epoch, ..Default::default() };
-        removals.of_log(0, &log) == Some(Removal::Delete)
+        removals.of_log(0, &log, is_surplus)
     }
 
     #[test]
@@ -126,6 +134,8 @@ mod tests {
         assert!(!may_delete(&[], 7, 5));
         assert!(!may_delete(&deletion, 8, 5), "it belongs to another topic of that name");
         assert!(!may_delete(&[move_to(2), move_to(1)], 7, 5), "the replica has returned");
+        let on_another_disk = [5, 6].map(|epoch| removal(&[move_to(2), move_to(1)], 7, epoch, true));
+        assert_eq!(on_another_disk, [Some(Removal::Delete), None], "a hung disk has kept the former log");
         assert!(!may_delete(&[move_to(2)], 7, 6), "the metadata is older than the log");
         let lead = |leader| {
             Record::from(PartitionChangeRecord {

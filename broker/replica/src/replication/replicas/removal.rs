@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** a log with records is deleted only if this broker has applied the record that removes its replica.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -93,14 +94,23 @@ impl Replicas {
 
     /// Deletes the logs of replicas that were removed while this broker was down.
     pub(super) async fn delete_removed_logs(&self, image: &Image, removals: &PastRemovals) {
-        for (name, dir) in self.log_dirs.found().into_iter().filter(|(name, _)| removals.may_have(name)) {
+        let mut found = self.log_dirs.found();
+        found.retain(|(name, _)| removals.may_have(name));
+        let places: BTreeSet<_> =
+            found.iter().map(|(name, dir)| (name.clone(), dir.files.directory_id())).collect();
+        for (name, dir) in found {
             let path = dir.files.partition_dir(&name.0, name.1);
             let Ok(Ok(log)) = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &path)).await else {
                 continue;
             };
             let registered = log.topic_id.and_then(|id| image.topics.partition(id, name.1));
             let is_unneeded = registered.is_none_or(|it| self.is_served_by_others(it));
-            let Some(removal) = removals.of_log(name.1, &log).filter(|_| is_unneeded) else { continue };
+            let assigned = registered.and_then(|it| it.directory(self.node_id));
+            let is_surplus = assigned
+                .is_some_and(|id| id != dir.files.directory_id() && places.contains(&(name.clone(), id)));
+            let Some(removal) = removals.of_log(name.1, &log, is_surplus).filter(|_| is_unneeded) else {
+                continue;
+            };
             if removal == Removal::SetAside
                 && registered.is_none_or(|it| !it.replicas.contains(&self.node_id))
             {
