@@ -114,7 +114,7 @@ pub(super) struct Stopped {
     pub(super) down: Vec<i32>,
     /// For the machines that have lost power.
     flushed: BTreeMap<i32, FlushedLogs>,
-    paused: Vec<i32>,
+    pub(super) paused: Vec<i32>,
     /// Brokers with a log dir that hangs, and until when.
     hung: Vec<(i32, Duration)>,
     /// On their way out, in order.

@@ -34,7 +34,12 @@ impl Chaos {
                 return None;
             }
             if self.cluster.world.now() > deadline {
-                return Some(format!("silent trouble while also {fault} ({id}): {problems:?}"));
+                // The short attempts may all have spent their time on brokers that do not respond.
+                let responds = |other: &i32| *other != id && !self.stopped.paused.contains(other);
+                let other = self.cluster.live_brokers().into_keys().find(responds);
+                let is_writable = other.is_some_and(|other| self.accepts_writes(other, 3 * SECOND));
+                return (!is_writable)
+                    .then(|| format!("silent trouble while also {fault} ({id}): {problems:?}"));
             }
             self.let_go();
         }
