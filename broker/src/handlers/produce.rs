@@ -32,7 +32,6 @@ use protocol::batch::BatchHeader;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{ProduceRequest, ProduceResponse};
-use replica::errors::Coded;
 use replica::partition::waiters::Commit;
 use replica::partition::{AppendRequest, CommitWait, Partition, RequiredFlush};
 use security::Rate;

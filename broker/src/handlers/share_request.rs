@@ -8,7 +8,6 @@ use coordinator::share_partition::{Acknowledgement, DeliverySettings};
 use metadata::{Endpoint, Image};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
-use replica::errors::Coded;
 use wire::{Context, Operation, Resource};
 
 use crate::broker::Broker;

@@ -7,7 +7,6 @@ use metrics::Held;
 use protocol::ErrorCode;
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use replica::errors::Coded;
 use replica::partition::waiters::Commit;
 use replica::partition::{CommitWait, Partition, RequiredFlush};
 use settings::topic_settings::TopicSettings;
