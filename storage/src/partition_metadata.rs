@@ -80,7 +80,8 @@ pub(crate) fn repair(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<bool> {
         return Ok(false);
     }
     tracing::warn!(file = %path.display(), %topic_id, "partition.metadata has a damaged topic id; rewriting it");
-    replace(fs, dir, topic_id).map(|()| true)
+    // The mark stays: until the first flush, a log without any id counts as that of another topic.
+    fs.atomic_write(&path, text(topic_id).as_bytes()).map(|()| true)
 }
 
 pub(crate) fn sync(fs: &Fs, dir: &Path) -> io::Result<()> {

@@ -582,3 +582,19 @@ fn a_lost_unflushed_file_does_not_turn_a_new_leader_epoch_into_damage() {
         assert_eq!(log.leader_epochs(), [(0, 0), (1, 1)]);
     });
 }
+
+#[test]
+fn an_unflushed_log_keeps_its_topic_id_if_the_repaired_file_is_lost() {
+    use crate::partition_metadata::{NAME, repair, text};
+    on_disk(|fs| {
+        let topic_id = Uuid(77 << 100);
+        let files = LogFiles { topic_id: Some(topic_id), ..files(false) };
+        let config = small_segments();
+        append(&mut Log::open(fs, &files, &config, 0).expect("it opens"), fs, &batch(0, 1, 5), &config);
+        let path = files.dir.join(NAME);
+        fs.atomic_write(&path, text(Uuid(topic_id.0 ^ 1)).as_bytes()).expect("damaged");
+        assert!(repair(fs, &files.dir, topic_id).expect("repaired"));
+        fs.remove_file(&path).expect("removed");
+        assert!(!files.have_lost_topic_id(fs).expect("read"));
+    });
+}
