@@ -3,7 +3,7 @@
 //! The caller decides what to append and where to cut. This file keeps followers, consumers and the bucket consistent
 //! with that. An ordinary partition uses none of it.
 //!
-//! **Invariant:** only a [`LockedCopy`] changes the log. It holds the same lock as role changes.
+//! **Invariant:** the caller changes the log only through a [`LockedCopy`], which holds the same lock as role changes.
 
 use std::sync::{Arc, MutexGuard};
 

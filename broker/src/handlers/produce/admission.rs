@@ -3,8 +3,8 @@
 //! | step | runs on | checks |
 //! |---|---|---|
 //! | `target` | the broker that has the producer's connection | the permission, and that this broker has the partition |
-//! | `admit` | the same broker, whatever route the batch takes | the batch, its transaction and `acks` |
-//! | `admit_to_log` | the leader, whichever broker the batch comes from | that the cluster and the disk accept writes |
+//! | `admit` | the same broker, for all routes | the batch, its transaction and `acks` |
+//! | `admit_to_log` | the leader, also for a batch from another broker | that the cluster and the disk accept writes |
 //!
 //! The append itself checks the role, the write policy and the ISR, because it holds the lock of the log.
 
