@@ -12,20 +12,19 @@ pub mod share_offsets;
 pub mod topology;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
 use protocol::{InternalTopic, Str};
 use wire::client::{CommittedOffset, NamedPartition};
 
+use crate::broadcast::LISTING_PAUSE;
 use crate::client::Client;
 use crate::error::check_about;
 use crate::ownership::check_group_change;
-use crate::{AdminError, ErrorKind, each_broker};
+use crate::{AdminError, ErrorKind, across_coordinators, each_broker};
 
 const OFFSETS_TOPIC: InternalTopic = InternalTopic::ConsumerOffsets;
-const LISTING_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupType {
@@ -202,7 +201,9 @@ pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Res
         state: known(&group.group_state),
         coordinator,
     };
-    Ok(Listing::read(client, &request).await?.complete()?.into_iter().map(listed).collect())
+    let read = || async { Listing::read(client, &request).await.map(|it| (it.groups, it.missing)) };
+    let (groups, missing) = across_coordinators(client, read).await?;
+    Ok(Listing { groups, missing }.complete()?.into_iter().map(listed).collect())
 }
 
 /// Deletes a group without members, including its offsets.

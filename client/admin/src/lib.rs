@@ -44,7 +44,7 @@ pub mod wait_limit;
 pub mod words;
 
 pub use ::client::ErrorKind;
-pub use broadcast::{Responses, each_broker};
+pub use broadcast::{Responses, across_coordinators, each_broker};
 pub use call::Call;
 pub use client::Client;
 pub use error::AdminError;

@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use tests::command::weir_command;
-use tests::process::{CLUSTER_ID, Node, free_port, weir_binary};
+use tests::process::{CLUSTER_ID, Node, free_port, signal, weir_binary};
 use tests::wait::WAIT;
 
 const TOPIC: &str = "orders";
@@ -87,6 +87,24 @@ fn group_commands_wait_for_the_new_coordinator_when_the_old_one_is_killed() {
             scope.spawn(move || assert!(stdout_of_success(command.output().unwrap()).contains(shown)));
         }
     });
+}
+
+#[test]
+fn lists_wait_until_the_groups_of_a_frozen_broker_have_moved() {
+    let settings = [CLUSTER_ID, "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3"];
+    let nodes = Node::cluster(3, &settings);
+    nodes[0].create_replicated(TOPIC, &[]);
+    stdout_of_success(nodes[0].weir(&["produce", TOPIC, "--value", "0"]));
+    stdout_of_success(consume_all(&nodes[0], &["--group", "billing"]).output().unwrap());
+    let (coordinator, _) =
+        nodes[0].wait_for_leader("__consumer_offsets", "three in sync", |(_, isr)| isr == 3);
+    let frozen = nodes.iter().position(|node| node.id() == coordinator).unwrap();
+    let survivor = nodes[(frozen + 1) % 3].bootstrap();
+    signal(nodes[frozen].pid(), "-STOP");
+    let [groups, transactions] =
+        ["group", "transaction"].map(|noun| command(&survivor, &[noun, "list"]).spawn().unwrap());
+    assert!(stdout_of_success(groups.wait_with_output().unwrap()).contains("billing"));
+    stdout_of_success(transactions.wait_with_output().unwrap());
 }
 
 #[test]

@@ -3,7 +3,9 @@
 use admin::client::Client;
 use admin::transactions::hanging::{self, Finding, Status};
 use admin::transactions::{self, IDLE_STATES, OPEN_STATES, coordinators, partition_names};
+use admin::{AdminError, across_coordinators};
 use protocol::messages::ListTransactionsRequest;
+use protocol::messages::list_transactions_response::TransactionState;
 use protocol::{Str, calendar};
 use wire::client::NamedPartition;
 
@@ -37,13 +39,8 @@ async fn list(client: &Client, args: TransactionListArgs) -> Result<Output, Stri
         request.state_filters = OPEN_STATES.map(Str::from_static).to_vec();
     }
     let mut output = Output::new(&["transactional_id", "state", "producer_id", "coordinator"]);
-    let mut found = Vec::new();
-    for broker in client.metadata(Some(&[])).await?.brokers {
-        match coordinators::list(client, broker.node_id, &request).await {
-            Ok(listed) => found.extend(listed.into_iter().map(|state| (state, broker.node_id))),
-            Err(why) => output.failure(why),
-        }
-    }
+    let (mut found, missing) = across_coordinators(client, || list_of_brokers(client, &request)).await?;
+    missing.into_iter().for_each(|why| output.failure(why));
     found.sort_by(|a, b| a.0.transactional_id.cmp(&b.0.transactional_id));
     for (state, coordinator) in found {
         output.row(vec![
@@ -58,6 +55,22 @@ async fn list(client: &Client, args: TransactionListArgs) -> Result<Output, Stri
         output.note(format!("the list may be incomplete: {}", coordinators::offline().full_message()));
     }
     Ok(output)
+}
+
+/// Each id with its coordinator, and the errors of the other brokers.
+async fn list_of_brokers(
+    client: &Client,
+    request: &ListTransactionsRequest,
+) -> Result<(Vec<(TransactionState, i32)>, Vec<AdminError>), AdminError> {
+    let mut found = Vec::new();
+    let mut missing = Vec::new();
+    for broker in client.metadata(Some(&[])).await?.brokers {
+        match coordinators::list(client, broker.node_id, request).await {
+            Ok(listed) => found.extend(listed.into_iter().map(|state| (state, broker.node_id))),
+            Err(why) => missing.push(why),
+        }
+    }
+    Ok((found, missing))
 }
 
 /// Brokers compare state names case-sensitively.
