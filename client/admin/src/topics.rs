@@ -1,20 +1,23 @@
 //! Creates and deletes topics, adds partitions, and deletes records.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use protocol::Str;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DeleteRecordsRequest, DeleteTopicsRequest,
 };
-use wire::client::NamedPartition;
+use protocol::{ErrorCode, Request, Str};
+use wire::client::{CallError, ClusterError, NamedPartition};
 
 use crate::client::Client;
 use crate::error::check_about;
+use crate::wait_limit::WaitLimit;
 use crate::{AdminError, ErrorKind};
 
 /// Creates a topic. For `partitions` and `replicas`, -1 selects the cluster's default.
@@ -39,20 +42,44 @@ pub async fn create_or_validate(
     let configs = configs.iter().map(|(name, value)| (name.trim(), value.trim()));
     let mut request = create_request(client, vec![creatable(name, partitions, replicas, configs)]);
     request.validate_only = validate_only;
-    let response = client.call(&request).await?;
     let topic = format!("topic {name}");
-    let Some(created) = response.topics.into_iter().next() else {
-        return Err(
-            AdminError::new(ErrorKind::Corrupt, "the response does not contain the topic").about(topic)
-        );
+    let what = format!("{topic} was not created");
+    let check = |response: CreateTopicsResponse| {
+        let absent = || AdminError::new(ErrorKind::Corrupt, "the response does not contain the topic");
+        let created = response.topics.into_iter().next().ok_or_else(|| absent().about(&topic))?;
+        check_about(&topic, &what, created.error_code, created.error_message.as_ref())?;
+        Ok(created)
     };
-    check_about(
-        &topic,
-        &format!("{topic} was not created"),
-        created.error_code,
-        created.error_message.as_ref(),
-    )?;
-    Ok(created)
+    call_until_known(client, &request, check).await
+}
+
+/// Repeats a change that does no harm the second time while its outcome is unknown, as when its broker or the controller
+/// has just been cut off.
+async fn call_until_known<R: Request, T>(
+    client: &Client,
+    request: &R,
+    check: impl Fn(R::Response) -> Result<T, AdminError>,
+) -> Result<T, AdminError> {
+    let clock = client.host.clock();
+    let deadline = WaitLimit { timeout: Some(client.timeout) }.deadline(clock.now());
+    let mut is_repeated = false;
+    loop {
+        let response = client.cluster.call_any(request, false).await;
+        let is_lost = matches!(response, Err(ClusterError::Call(CallError::Closed { .. })));
+        let error = match response.map_err(AdminError::from).and_then(&check) {
+            Ok(result) => return Ok(result),
+            Err(error) => error,
+        };
+        if !is_lost && error.code() != Some(ErrorCode::RequestTimedOut) {
+            let doubt =
+                if is_repeated { "; an earlier attempt got no response and may have succeeded" } else { "" };
+            return Err(error.context(|why| format!("{why}{doubt}")));
+        }
+        if !deadline.pause(clock, Duration::ZERO).await {
+            return Err(error);
+        }
+        is_repeated = true;
+    }
 }
 
 /// A topic in a CreateTopics request.
@@ -84,13 +111,13 @@ pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), Ad
         timeout_ms: client.timeout_ms(),
         ..Default::default()
     };
-    let response = client.call(&request).await?;
     let topic = format!("topic {name}");
     let what = format!("{topic} was not altered");
-    response
-        .results
-        .iter()
-        .try_for_each(|t| check_about(&topic, &what, t.error_code, t.error_message.as_ref()))
+    let check = |response: CreatePartitionsResponse| {
+        let mut results = response.results.iter();
+        results.try_for_each(|t| check_about(&topic, &what, t.error_code, t.error_message.as_ref()))
+    };
+    call_until_known(client, &request, check).await
 }
 
 /// Deletes topics and returns the result for each.

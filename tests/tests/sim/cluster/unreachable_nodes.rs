@@ -10,6 +10,7 @@ use tests::sim::client::Client;
 use tests::sim::invariants::in_sync;
 use tests::sim::tiered::requests;
 use tests::sim::{Broken, Cluster, Layout};
+use wire::client::{ClusterOptions, NodeOptions};
 
 const SECOND: Duration = Duration::from_secs(1);
 const LEADER: i32 = 11;
@@ -110,5 +111,25 @@ fn commands_use_a_broker_without_a_controller_only_if_there_is_no_other() {
         let client = wire::client::Cluster::new(&cluster.world.host(), bootstrap, Default::default());
         let metadata = cluster.world.block_on(SECOND, async move { client.refresh(None).await });
         assert_eq!(metadata.unwrap().unwrap().brokers.len(), live_count);
+    }
+}
+
+#[test]
+fn a_topic_is_created_although_its_broker_or_the_controller_has_just_been_cut_off() {
+    for is_controller in [false, true] {
+        let cluster = start();
+        let cut_off = if is_controller { cluster.active_controller() } else { LEADER };
+        let node = NodeOptions { request_timeout: 90 * SECOND, ..Default::default() };
+        let options = ClusterOptions { node, ..Default::default() };
+        let bootstrap = cluster.addresses().into_iter().map(|(_, address)| address).collect();
+        let client = admin::Client::with_options(cluster.world.host(), bootstrap, options);
+        let create = |name: &'static str| {
+            let client = client.clone();
+            let created = async move { admin::topics::create(&client, name, 1, 2, &[]).await.map(drop) };
+            cluster.world.block_on(90 * SECOND, created).unwrap()
+        };
+        assert_eq!(create("before"), Ok(()));
+        cluster.machines().for_each(|(_, other)| cluster.world.partition(other, cluster.machine(cut_off)));
+        assert_eq!(create("during"), Ok(()), "node {cut_off}");
     }
 }
