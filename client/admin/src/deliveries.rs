@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use metadata::ResourceType;
 use metadata::deliveries::PREVIOUS_VERSION;
-use protocol::Str;
 use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest};
+use protocol::{ErrorCode, Str};
 use serde::de::DeserializeOwned;
 
 pub use self::messages::{
@@ -19,7 +19,7 @@ pub use self::messages::{
     Rates, Refusal, State, StoppedRecord, TableForecast, TaskDescription, TopicDescription, Trial, Try,
     is_default, reply,
 };
-use crate::configs::{SET, alterable, set_or_delete};
+use crate::configs::set_or_delete;
 use crate::error::check_about;
 use crate::{AdminError, Call, Client, ErrorKind};
 
@@ -49,17 +49,35 @@ pub async fn try_out(
     changes: &Changes,
     rows: usize,
 ) -> Result<Trial, AdminError> {
-    let mut changes = changes.clone();
-    changes.insert(PREVIOUS_VERSION.to_owned(), Some(version.to_string()));
+    let changes = based_on(version, changes);
     let patient = client.with_timeout(client.timeout.max(TRIAL_TIME_MAX * 2));
     call(&patient, &Try { name: name.to_owned(), changes, rows }).await
 }
 
 /// Changes the definition if it still has this version, which is 0 for a new delivery.
 pub async fn store(client: &Client, name: &str, version: u64, changes: &Changes) -> Result<(), AdminError> {
-    let mut configs: Vec<_> =
-        changes.iter().map(|(name, value)| set_or_delete(name, value.as_deref())).collect();
-    configs.push(alterable(PREVIOUS_VERSION, SET, Some(&version.to_string())));
+    alter(client, name, &based_on(version, changes)).await
+}
+
+fn based_on(version: u64, changes: &Changes) -> Changes {
+    let mut changes = changes.clone();
+    changes.insert(PREVIOUS_VERSION.to_owned(), Some(version.to_string()));
+    changes
+}
+
+/// Whether the definition no longer has this version. It asks the controller, because the dispatcher may be behind.
+async fn is_outdated(client: &Client, name: &str, version: u64) -> bool {
+    let client = client.clone().with_dry_run(true);
+    if version == 0 {
+        // An empty change is valid only for a delivery that exists.
+        return alter(&client, name, &Changes::new()).await.is_ok();
+    }
+    let checked = store(&client, name, version, &Changes::new()).await;
+    checked.is_err_and(|error| error.code() == Some(ErrorCode::InvalidConfig))
+}
+
+async fn alter(client: &Client, name: &str, changes: &Changes) -> Result<(), AdminError> {
+    let configs = changes.iter().map(|(name, value)| set_or_delete(name, value.as_deref())).collect();
     let (resource_type, resource_name) = (ResourceType::DELIVERY.0, Str::from(name));
     let resources =
         vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];

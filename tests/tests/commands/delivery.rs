@@ -117,6 +117,27 @@ fn a_delivery_starts_at_an_offset_or_at_the_last_records() {
 }
 
 #[test]
+fn changes_of_a_delivery_at_the_same_time_all_take_effect() {
+    let rig = Rig::start();
+    let at_the_same_time = |lines: [String; 3]| {
+        std::thread::scope(|scope| {
+            lines.each_ref().map(|line| scope.spawn(|| rig.run(line.as_str()))).map(|it| it.join().unwrap())
+        })
+    };
+    let created = at_the_same_time([(); 3].map(|()| format!("delivery create d {}", rig.to("d"))));
+    let refused = created.iter().filter(|output| output.err.contains("change it with `weir delivery alter`"));
+    assert_eq!(refused.count(), 2, "{created:?}");
+    let settings = [("interval", "2s"), ("dead.letter.topic", "letters"), ("jq", ".")];
+    for altered in
+        at_the_same_time(settings.map(|(name, value)| format!("delivery alter d --set {name}={value}")))
+    {
+        altered.out();
+    }
+    let stored = rig.describe("d");
+    assert_eq!(settings.map(|(name, _)| &stored["settings"][name]), settings.map(|(_, value)| value));
+}
+
+#[test]
 fn a_delivery_is_created_paused_reset_and_deleted() {
     let rig = Rig::start();
     rig.produce("{\"n\":1}\n");

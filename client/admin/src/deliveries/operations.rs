@@ -12,7 +12,7 @@ use metadata::deliveries::{
 };
 use protocol::{CollectMap, ErrorCode};
 
-use super::{Changes, Description, State, TaskDescription, Trial, store, try_out};
+use super::{Changes, Description, State, TaskDescription, Trial, is_outdated, store, try_out};
 use crate::position::{Position, STORED_FORMS};
 use crate::wait_limit::WaitLimit;
 use crate::{AdminError, Client, ErrorKind, groups, moment, offsets, transactions};
@@ -161,35 +161,45 @@ async fn find(client: &Client, name: &str) -> Result<Option<Description>, AdminE
 
 /// Tests a change and decodes up to `rows` records. It stores nothing.
 pub async fn preview(client: &Client, name: &str, change: &Change, rows: usize) -> Result<Trial, AdminError> {
-    let mut attempt = 0;
-    loop {
-        let before = find(client, name).await?;
+    let attempt = |before: Option<Description>| async move {
         let changes = decide(name, before.as_ref(), change)?;
-        match try_out(client, name, version_of(before.as_ref()), &changes, rows).await {
-            Err(error) => wait_for_retry(client, &mut attempt, error).await?,
-            trial => return trial,
-        }
-    }
+        try_out(client, name, version_of(before.as_ref()), &changes, rows).await
+    };
+    with_newest_definition(client, name, attempt).await
 }
 
 /// Stores a change. A new definition is tested first. With `force`, its destination may fail the test.
 pub async fn change(client: &Client, name: &str, change: &Change, force: bool) -> Result<Stored, AdminError> {
-    let mut attempt = 0;
+    with_newest_definition(client, name, |before| change_once(client, name, before, change, force)).await
+}
+
+/// Passes the definition to `attempt`, and repeats a refused attempt if the definition has changed meanwhile.
+async fn with_newest_definition<T, F: Future<Output = Result<T, AdminError>>>(
+    client: &Client,
+    name: &str,
+    attempt: impl Fn(Option<Description>) -> F,
+) -> Result<T, AdminError> {
+    let mut attempts = 0;
     loop {
-        match change_once(client, name, change, force).await {
-            Err(error) => wait_for_retry(client, &mut attempt, error).await?,
-            stored => return stored,
+        let before = find(client, name).await?;
+        let version = version_of(before.as_ref());
+        let result = attempt(before).await;
+        attempts += 1;
+        let is_refused = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Invalid);
+        if !is_refused || attempts >= ATTEMPTS_MAX || !Box::pin(is_outdated(client, name, version)).await {
+            return result;
         }
+        client.host.clock().sleep(RETRY_WAIT * attempts).await;
     }
 }
 
 async fn change_once(
     client: &Client,
     name: &str,
+    before: Option<Description>,
     change: &Change,
     force: bool,
 ) -> Result<Stored, AdminError> {
-    let before = find(client, name).await?;
     let version = version_of(before.as_ref());
     let changes = decide(name, before.as_ref(), change)?;
     if changes.is_empty() {
@@ -231,20 +241,6 @@ async fn check_start(client: &Client, present: &Description, from: &str) -> Resu
         None => Vec::new(),
     };
     position.absence(client, &offsets::partitions_of(&topics)).await.map_or(Ok(()), |why| Err(invalid(why)))
-}
-
-/// Returns the error, unless it says that the definition is no longer the one that was read.
-async fn wait_for_retry(client: &Client, attempt: &mut u32, error: AdminError) -> Result<(), AdminError> {
-    let message = error.to_string();
-    let is_outdated = error.kind() == ErrorKind::Invalid
-        && !message.starts_with("the destination")
-        && ["has just changed; try again", "already exists"].iter().any(|end| message.ends_with(end));
-    *attempt += 1;
-    if !is_outdated || *attempt >= ATTEMPTS_MAX {
-        return Err(error);
-    }
-    client.host.clock().sleep(RETRY_WAIT * *attempt).await;
-    Ok(())
 }
 
 /// The settings to store. Empty if there is nothing to do.
