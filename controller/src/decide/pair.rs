@@ -124,6 +124,13 @@ fn advance(
     if old.phase == Phase::Waiting && new.phase == Phase::Primary {
         new.epoch_floor = floor_after_start(context, old, step, random);
     }
+    assert!(new.promotion >= old.promotion, "a cluster never returns to an earlier promotion");
+    assert!(new.is_founder == old.is_founder && new.partner == old.partner, "a step keeps the partners");
+    let may_have_diverged = matches!(old.phase, Phase::Deposed | Phase::Rejoining);
+    assert!(
+        !(may_have_diverged && new.phase.accepts_writes()),
+        "a deposed cluster needs a promotion to write"
+    );
     if new.epoch_floor > LEADER_EPOCH_MAX {
         return Err(Failure::Refused("the leader epochs are too high for another promotion".to_owned()));
     }
