@@ -15,6 +15,7 @@
 //!
 //! **Invariant:** the cache lock and a session lock are never held together. Slots and bytes are bounded.
 
+pub mod follower;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -25,10 +26,10 @@ use std::time::Duration;
 use host::{Entropy, Host, Instant, Map, Mutex};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid, bounds};
-use tokio::sync::oneshot;
 
+use follower::FollowerSession;
 pub use session::{PartitionRequest, SentRecords, TopicRef};
-use session::{Session, SessionKey};
+use session::{Session, SessionKey, has_records};
 
 use crate::partition::read_set::PartitionRead;
 use crate::partition::waiters::{Isolation, Parked};
@@ -71,7 +72,7 @@ pub struct PartitionResponse {
     pub data: PartitionData,
 }
 
-/// Whether a fetch is sessionless, full or incremental.
+/// Whether the fetch of a consumer is sessionless, full or incremental.
 #[derive(Debug)]
 pub struct FetchContext(FetchKind);
 
@@ -81,7 +82,6 @@ enum FetchKind {
     /// A full fetch that requests a new session.
     Full {
         uses_topic_ids: bool,
-        is_follower: bool,
     },
     Incremental {
         session_id: i32,
@@ -117,38 +117,14 @@ impl FetchContext {
         isolation: Isolation,
         partitions: impl Iterator<Item = (&'a PartitionRequest, &'a Arc<Partition>, &'a Offsets)>,
     ) {
-        if let Some(mut session) = self.session() {
-            partitions.for_each(|(requested, partition, seen)| {
-                session.set_idle(requested, partition, isolation, seen)
-            });
+        let Some(mut session) = self.session() else { return };
+        for (requested, partition, seen) in partitions {
+            if let Some(place) = session.place_of(requested)
+                && session.park(place, partition, isolation.into(), seen)
+            {
+                session.deactivate(place);
+            }
         }
-    }
-
-    /// Completes when the next fetch of the session begins.
-    pub fn successor(&self) -> Option<oneshot::Receiver<()>> {
-        let (waiting, successor) = oneshot::channel();
-        self.session()?.waiting = Some(waiting);
-        Some(successor)
-    }
-
-    /// Queues this fetch. The receiver completes when the previous fetch drops its sender. None without a session.
-    pub fn enqueue(&self) -> Option<(Option<oneshot::Receiver<()>>, oneshot::Sender<()>)> {
-        let (turn, ended) = oneshot::channel();
-        Some((self.session()?.last_queued.replace(ended), turn))
-    }
-
-    /// Lets a queued fetch act as the newest one. Returns the partitions to read, in order.
-    pub fn resume(&mut self, name_of: impl Fn(Uuid) -> Option<Str>) -> Vec<PartitionRequest> {
-        let FetchKind::Incremental { session, epoch, idle, .. } = &mut self.0 else { return Vec::new() };
-        let mut session = session.lock();
-        session.activate_changed(|_, _| {});
-        *epoch = session.epoch;
-        *idle = session.idle();
-        session.requested(name_of)
-    }
-
-    pub fn is_newest(&self) -> bool {
-        self.session().is_some()
     }
 
     /// The session, if this is its newest fetch.
@@ -236,7 +212,7 @@ impl FetchSessions {
         self.cache.lock().partitions
     }
 
-    /// Starts a fetch and returns the partitions to read, in order. `name_of` resolves a known topic id to its name.
+    /// Starts the fetch of a consumer and returns the partitions to read, in order. `name_of` resolves a known topic id to its name.
     ///
     /// # Errors
     ///
@@ -246,16 +222,44 @@ impl FetchSessions {
         request: SessionRequest,
         name_of: impl Fn(Uuid) -> Option<Str>,
     ) -> Result<(FetchContext, Vec<PartitionRequest>), ErrorCode> {
-        let SessionRequest { session_id, epoch, uses_topic_ids, terms, requested, forgotten } = request;
-        if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
-            // A full fetch ends the session that it names.
-            self.cache.lock().remove(session_id);
-            let kind = if epoch == FINAL_EPOCH {
-                FetchKind::Sessionless
-            } else {
-                FetchKind::Full { uses_topic_ids, is_follower: terms.follower.is_some() }
+        let Some(shared) = self.advance(&request)? else {
+            let kind = match request.epoch {
+                INITIAL_EPOCH => FetchKind::Full { uses_topic_ids: request.uses_topic_ids },
+                _ => FetchKind::Sessionless,
             };
-            return Ok((FetchContext(kind), last_of_each(requested)));
+            return Ok((FetchContext(kind), last_of_each(request.requested)));
+        };
+        let mut session = shared.lock();
+        session.activate_changed(|_, _| {});
+        let active = session.requested(name_of);
+        let idle = (active.len() < session.len()).then(|| session.waiter());
+        drop(session);
+        let epoch = next_epoch(request.epoch);
+        let kind = FetchKind::Incremental { session_id: request.session_id, session: shared, epoch, idle };
+        Ok((FetchContext(kind), active))
+    }
+
+    /// Starts the fetch of a follower, which always has a session. The errors are those of `begin`.
+    pub fn begin_for_follower(&self, request: &SessionRequest) -> Result<FollowerSession, ErrorCode> {
+        if let Some(session) = self.advance(request)? {
+            return Ok(FollowerSession { id: request.session_id, session, epoch: next_epoch(request.epoch) });
+        }
+        let mut session = Session::new(self.host.map(), request.uses_topic_ids);
+        for requested in &request.requested {
+            session.update(requested);
+        }
+        let epoch = session.epoch;
+        let session = Arc::new(Mutex::new(session));
+        let id = if request.epoch == INITIAL_EPOCH { self.insert(&session, true) } else { 0 };
+        Ok(FollowerSession { id, session, epoch })
+    }
+
+    /// Applies a request to the session that it names. None if that ends: at a full fetch, or without partitions.
+    fn advance(&self, request: &SessionRequest) -> Result<Option<Arc<Mutex<Session>>>, ErrorCode> {
+        let &SessionRequest { session_id, epoch, uses_topic_ids, terms, .. } = request;
+        if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
+            self.cache.lock().remove(session_id);
+            return Ok(None);
         }
         let listed = |slot: &Slot| (Arc::clone(&slot.session), slot.used, (slot.partitions, slot.bytes));
         let slot = self.cache.lock().sessions.get(&session_id).map(listed);
@@ -267,45 +271,48 @@ impl FetchSessions {
         if session.uses_topic_ids != uses_topic_ids {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        for requested in &requested {
-            session.update(requested.clone());
+        for requested in &request.requested {
+            session.update(requested);
         }
-        for (topic, partition) in &forgotten {
+        for (topic, partition) in &request.forgotten {
             session.forget(topic, *partition);
         }
         if session.is_empty() {
             drop(session);
             self.cache.lock().remove(session_id);
-            return Ok((FetchContext(FetchKind::Sessionless), last_of_each(requested)));
+            return Ok(None);
         }
         session.epoch = next_epoch(epoch);
-        session.waiting = None;
+        if let Some(superseded) = session.waiting.take() {
+            superseded.wake();
+        }
         let now = self.host.clock().now();
-        if session.full_read.is_some_and(|(before, at)| before == terms && now - at < self.full_read_interval)
+        if session.full_read.is_none_or(|(before, at)| before != terms || now - at >= self.full_read_interval)
         {
-            session.activate_changed(|_, _| {});
-        } else {
             session.activate_all();
             session.full_read = Some((terms, now));
         }
-        let active = session.requested(name_of);
         let size = (session.len(), session.size_bytes());
-        let epoch = session.epoch;
-        let idle = session.idle();
         drop(session);
         let is_outdated = size != listed_size || now - used >= USE_PRECISION;
         if is_outdated && !self.cache.lock().touch(session_id, now, size, self.bytes_max) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        Ok((FetchContext(FetchKind::Incremental { session_id, session: shared, epoch, idle }), active))
+        Ok(Some(shared))
     }
 
-    /// Completes a fetch. May create a session, and omits unchanged partitions from an incremental response.
+    /// Completes the fetch of a consumer. May create a session, and omits unchanged partitions from an incremental
+    /// response.
     pub fn finish(&self, context: &FetchContext, mut responses: Vec<PartitionResponse>) -> SessionResponse {
         match &context.0 {
             FetchKind::Sessionless => SessionResponse { error: ErrorCode::None, session_id: 0, responses },
-            FetchKind::Full { uses_topic_ids, is_follower } => {
-                let session_id = self.create(*uses_topic_ids, *is_follower, &responses);
+            FetchKind::Full { uses_topic_ids } => {
+                let mut session = Session::new(self.host.map(), *uses_topic_ids);
+                for PartitionResponse { requested, data } in &responses {
+                    let place = session.update(requested);
+                    session.record_for_consumer(place, data);
+                }
+                let session_id = self.insert(&Arc::new(Mutex::new(session)), false);
                 SessionResponse { error: ErrorCode::None, session_id, responses }
             }
             &FetchKind::Incremental { session_id, .. } => {
@@ -313,20 +320,23 @@ impl FetchSessions {
                     let error = ErrorCode::InvalidFetchSessionEpoch;
                     return SessionResponse { error, session_id, responses: Vec::new() };
                 };
-                responses.retain(|response| session.record_if_changed(&response.requested, &response.data));
+                responses.retain(|PartitionResponse { requested, data }| {
+                    let Some(place) = session.place_of(requested) else { return false };
+                    if has_records(data) {
+                        session.move_to_end(place);
+                    }
+                    session.record_for_consumer(place, data)
+                });
                 SessionResponse { error: ErrorCode::None, session_id, responses }
             }
         }
     }
 
-    /// Creates a session from a full response. Returns 0 if there is no slot.
-    fn create(&self, uses_topic_ids: bool, is_follower: bool, responses: &[PartitionResponse]) -> i32 {
-        let mut session = Session::new(self.host.map(), uses_topic_ids);
-        for PartitionResponse { requested, data } in responses {
-            session.update(requested.clone());
-            session.record_sent(requested, data);
-        }
-        let size = (session.len(), session.size_bytes());
+    /// Gives a new session a slot, and returns its id. That is 0 if there is no slot.
+    fn insert(&self, session: &Arc<Mutex<Session>>, is_follower: bool) -> i32 {
+        let new = session.lock();
+        let size = (new.len(), new.size_bytes());
+        drop(new);
         let now = self.host.clock().now();
         let mut cache = self.cache.lock();
         while cache.sessions.len() >= self.slots || cache.bytes + size.1 > self.bytes_max {
@@ -336,7 +346,7 @@ impl FetchSessions {
             self.evictions.fetch_add(1, Ordering::Relaxed);
         }
         let id = cache.free_id(self.host.entropy());
-        let session = Arc::new(Mutex::new(session));
+        let session = Arc::clone(session);
         let slot = Slot { session, is_follower, created: now, used: now, partitions: 0, bytes: 0 };
         cache.sessions.insert(id, slot);
         cache.touch(id, now, size, self.bytes_max);

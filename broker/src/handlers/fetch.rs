@@ -1,4 +1,4 @@
-//! Fetch (key 1): returns records to consumers and followers.
+//! Fetch (key 1): returns records to consumers. `followers.rs` serves the fetches of followers.
 //!
 //! ```text
 //!   begin      the fetch session gives the list of partitions, without the idle ones
@@ -13,7 +13,6 @@
 
 mod entries;
 mod followers;
-mod queued;
 mod quotas;
 mod response;
 mod session;
@@ -21,7 +20,6 @@ mod session;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::OptionFuture;
 use host::Instant;
 use metadata::{Image, Topic};
 use metrics::Held;
@@ -31,9 +29,9 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str, Uuid, bounds};
 use replica::errors::Coded;
-use replica::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use replica::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, TopicRef};
 use replica::partition::read_set::{Budget, Limits, Outcome, PartitionRead, ReadSet, Reader};
-use replica::partition::waiters::{Isolation, Wake};
+use replica::partition::waiters::Isolation;
 use replica::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 use wire::{Context, Operation, Reply, Resource};
 
@@ -43,6 +41,13 @@ use super::relay;
 use crate::broker::Broker;
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> Reply<FetchResponse> {
+    let follower = match cx.version {
+        15.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
+        _ => (request.replica_id, -1),
+    };
+    if follower.0 >= 0 {
+        return followers::handle(broker, cx, &request, follower).await;
+    }
     let limit = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let (mut fetch, requested) = match Fetch::begin(broker, cx, &request) {
         Ok(begun) => begun,
@@ -50,13 +55,6 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
             return Reply::Now(FetchResponse { error_code: error.code(), ..Default::default() });
         }
     };
-    if request.is_queued
-        && fetch.can_overlap
-        && let Some((previous, turn)) = fetch.session.enqueue()
-    {
-        let deadline = fetch.broker.host.clock().now() + limit.min(bounds::CLIENT_WAIT_MAX);
-        return fetch.respond_in_turn(request, deadline, previous, turn);
-    }
     let mut set = match fetch.read_set(&request, requested) {
         Ok(set) => set,
         Err(error) => return Reply::Now(refused_all(&request, fetch.cx.version, error)),
@@ -66,35 +64,43 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
     let limit = if set.is_downloading() { limit.max(fetch.remote_wait()) } else { limit };
     let deadline = began + limit.min(bounds::CLIENT_WAIT_MAX);
     if set.is_enough() || limit.is_zero() {
-        let had_records_waiting = fetch.can_overlap && set.bytes() > 0;
-        return Reply::Now(FetchResponse { had_records_waiting, ..fetch.response(set) });
+        return Reply::Now(fetch.response(set));
     }
-    let successor = if fetch.can_overlap { fetch.session.successor() } else { None };
-    let session_id = request.session_id;
     // `Reply::later` would store this large future twice.
     Reply::later_reply(async move {
         let _held = Held::new(&fetch.broker.metrics.waiting.fetch);
-        // Cancellation is safe: the successor reads the same partitions.
-        tokio::select! {
-            biased;
-            Some(_) = OptionFuture::from(successor) => return FetchResponse { session_id, ..Default::default() }.into(),
-            () = set.wait(&fetch, fetch.broker.host.clock(), deadline) => {}
-        }
+        set.wait(&fetch, fetch.broker.host.clock(), deadline).await;
         Reply::Now(fetch.response(set))
     })
 }
 
-/// One Fetch request. Its partitions are in a [`ReadSet`].
+/// Counts and reports a failed read. Returns its code.
+fn read_failed(
+    broker: &Broker,
+    partition: &Partition,
+    request: &ReadRequest,
+    error: &ReadError,
+) -> ErrorCode {
+    partition.metrics.failed_fetch_requests.inc();
+    if let ReadError::Io(io) = error {
+        partition.operation_failed(&broker.log_dirs, io);
+    }
+    if let (ReadError::OutOfRange, Some(follower)) = (error, request.follower)
+        && partition.is_newly_ahead(follower, request.offset, request.last_fetched_epoch)
+    {
+        let topic = &partition.topic;
+        let index = partition.id.partition;
+        logging::warn!(%topic, index, follower, offset = %request.offset, "follower is ahead of the leader's log");
+    }
+    error.code()
+}
+
+/// One Fetch request of a consumer. Its partitions are in a [`ReadSet`].
 struct Fetch {
     broker: Arc<Broker>,
     cx: Context,
     image: Arc<Image>,
     session: FetchContext,
-    /// The follower that fetches, and the epoch of its registration.
-    follower: Option<(i32, i64)>,
-    /// The follower may send its next fetch before it has this response (`replica_fetchers/pipeline.rs`).
-    can_overlap: bool,
-    takes_references: bool,
     /// A follower sends this request for one of its consumers.
     is_relayed: bool,
     /// When this request stops waiting for leaders. The first call to one sets it.
@@ -108,75 +114,52 @@ struct Fetch {
     refused: Vec<PartitionResponse>,
 }
 
-/// The response for a partition, and the records that it would put in flight.
-type PartitionResult = (PartitionData, Option<SentRecords>);
-
 /// The fields of [`Fetched`] that decide whether the request waits.
 struct Availability {
     offsets: Offsets,
     tier: Tier,
     left_out_bytes: u64,
-    referenced_bytes: u64,
     is_final: bool,
 }
 
 impl Availability {
     fn of(fetched: &Fetched) -> Availability {
-        let Fetched { offsets, left_out_bytes, referenced_bytes, is_final, .. } = *fetched;
-        Availability { offsets, tier: fetched.tier.clone(), left_out_bytes, referenced_bytes, is_final }
+        let Fetched { offsets, left_out_bytes, is_final, .. } = *fetched;
+        Availability { offsets, tier: fetched.tier.clone(), left_out_bytes, is_final }
     }
 }
 
 impl Reader for Fetch {
     type Request = PartitionRequest;
-    type Response = PartitionResult;
+    type Response = PartitionData;
 
-    async fn read(
-        &self,
-        wanted: &PartitionRead<PartitionRequest>,
-        limits: Limits,
-    ) -> Outcome<PartitionResult> {
+    async fn read(&self, wanted: &PartitionRead<PartitionRequest>, limits: Limits) -> Outcome<PartitionData> {
         let PartitionRead { request, partition } = wanted;
         let read = match partition {
             Ok(partition) => self.read_partition(partition, request, limits).await,
             Err(error) => Err(*error),
         };
         match read {
-            Ok((
-                (response, sent),
-                Availability { offsets, tier, left_out_bytes, referenced_bytes, is_final },
-            )) => {
+            Ok((response, Availability { offsets, tier, left_out_bytes, is_final })) => {
                 // A client that must truncate its log or switch to another replica needs the response immediately.
                 let may_wait = response.diverging_epoch.end_offset < 0 && response.preferred_read_replica < 0;
-                let has_commit =
-                    offsets.high_watermark.0 > request.high_watermark && request.unsent_offset().is_some();
-                let bytes = response.records.as_ref().map_or(0, Records::len) + referenced_bytes;
+                let bytes = response.records.as_ref().map_or(0, Records::len);
                 let (may_wait, download) = match tier {
-                    Tier::Local => (may_wait && !is_final && !has_commit, None),
+                    Tier::Local => (may_wait && !is_final, None),
                     // As in Kafka, `min_bytes` does not apply to remote records.
                     Tier::Remote => (bytes == 0, None),
                     Tier::Downloading(download) => (true, Some(download)),
                 };
-                Outcome {
-                    response: (response, sent.filter(|_| bytes > 0)),
-                    bytes,
-                    left_out_bytes,
-                    wait_from: may_wait.then_some(offsets),
-                    download,
-                }
+                Outcome { response, bytes, left_out_bytes, wait_from: may_wait.then_some(offsets), download }
             }
             Err(error) => Outcome {
-                response: (self.failed(request, partition, error), None),
+                response: self.failed(request, partition, error),
                 bytes: 0,
                 left_out_bytes: 0,
                 wait_from: None,
                 download: None,
             },
         }
-    }
-
-    fn wake(request: &PartitionRequest, isolation: Isolation) -> Wake {
-        request.wake(isolation)
     }
 
     fn take_changed(&self) -> Vec<PartitionRead<PartitionRequest>> {
@@ -192,41 +175,25 @@ impl Fetch {
         request: &FetchRequest,
     ) -> Result<(Fetch, Vec<PartitionRequest>), ErrorCode> {
         let image = broker.metadata.current();
-        let follower = if cx.version >= 15 {
-            (request.replica_state.replica_id, request.replica_state.replica_epoch)
-        } else {
-            (request.replica_id, -1)
-        };
-        let follower = Some(follower).filter(|(id, _)| *id >= 0);
-        let is_new = follower.is_some() && !cx.peer().is_follower();
-        if is_new && cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
-            cx.mark_as_follower();
-        }
-        if follower.is_none() && request.session_epoch > 0 {
+        if request.session_epoch > 0 {
             // The client must name all partitions, so that each of them gets an error.
             broker.check_access(&cx).map_err(|_| ErrorCode::FetchSessionIdNotFound)?;
         }
-        let requested = session_request(&image, &cx, follower, request);
+        let requested = session_request(&image, &cx, None, request);
         let has_invalid_bytes_max = requested.terms.has_invalid_bytes_max;
-        let (session, mut requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;
-        if request.fetches_in_flight <= 0 {
-            requested.iter_mut().for_each(|partition| partition.sent = None);
-        }
-        let has_rack = follower.is_none() && cx.version >= 11 && !request.rack_id.is_empty();
+        let (session, requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;
+        let has_rack = cx.version >= 11 && !request.rack_id.is_empty();
         if has_rack {
             zones::note_consumer(&broker.config, &image, &cx, &request.rack_id);
         }
         let rack = (has_rack && broker.config.selects_by_rack_in(&image)).then(|| request.rack_id.detached());
         let fetch = Fetch {
-            takes_references: follower.is_some() && cx.version >= 12 && !request.wants_bytes,
             is_relayed: relay::is_relayed(&broker, &cx),
             relay_deadline: OnceLock::new(),
             broker,
             cx,
             image,
             session,
-            follower,
-            can_overlap: follower.is_some() && request.fetches_in_flight >= 0,
             rack,
             has_invalid_bytes_max,
             has_quota: false,
@@ -242,10 +209,9 @@ impl Fetch {
         requested: Vec<PartitionRequest>,
     ) -> Result<ReadSet<Fetch>, ErrorCode> {
         let reads = self.resolve(requested);
-        let isolation = match (self.follower, request.isolation_level) {
-            (Some(_), 0 | 1) => Isolation::LogEnd,
-            (None, 0) => Isolation::ReadUncommitted,
-            (None, 1) => Isolation::ReadCommitted,
+        let isolation = match request.isolation_level {
+            0 => Isolation::ReadUncommitted,
+            1 => Isolation::ReadCommitted,
             // An invalid level is an error only if there is a partition to read.
             _ if reads.is_empty() => Isolation::ReadUncommitted,
             _ => return Err(ErrorCode::UnknownServerError),
@@ -291,22 +257,14 @@ impl Fetch {
                 Err(error) => self.refuse(wanted, error),
             }
         }
-        if self.follower.is_none() {
-            // Kafka resolves a consumer's topic ids first, so these errors come first (`handleFetchRequest`).
-            self.refused.sort_by_key(|response| response.data.error_code != ErrorCode::UnknownTopicId.code());
-        }
+        // Kafka resolves topic ids first, so these errors come first (`handleFetchRequest`).
+        self.refused.sort_by_key(|response| response.data.error_code != ErrorCode::UnknownTopicId.code());
         reads
     }
 
     fn topic(&self, topic: &TopicRef) -> Result<Arc<Topic>, ErrorCode> {
-        if self.follower.is_some() && !self.cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
-            return Err(ErrorCode::TopicAuthorizationFailed);
-        }
         let name = topic.name().ok_or(ErrorCode::UnknownTopicId)?;
-        if self.follower.is_none()
-            && !self.is_relayed
-            && !self.cx.allowed(Operation::Read, Resource::topic(name))
-        {
+        if !self.is_relayed && !self.cx.allowed(Operation::Read, Resource::topic(name)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         self.image.topics.by_name(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
@@ -317,9 +275,7 @@ impl Fetch {
             // The requested topic was deleted, and a new topic has its name.
             return Err(ErrorCode::InconsistentTopicId);
         }
-        if self.follower.is_none() {
-            self.broker.check_access(&self.cx)?;
-        }
+        self.broker.check_access(&self.cx)?;
         let id = PartitionId { topic_id: topic.id, partition: requested.partition };
         self.broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)
     }
@@ -329,63 +285,39 @@ impl Fetch {
         partition: &Arc<Partition>,
         requested: &PartitionRequest,
         limits: Limits,
-    ) -> Result<(PartitionResult, Availability), ErrorCode> {
+    ) -> Result<(PartitionData, Availability), ErrorCode> {
         let isolation = limits.isolation;
         let of_partition =
             u64::try_from(requested.partition_bytes_max).map_err(|_| ErrorCode::UnknownServerError)?;
-        let unsent = requested.unsent_offset();
-        let is_held_back = unsent.is_none() || self.is_held_back(partition);
-        if self.has_invalid_bytes_max && !is_held_back {
+        if self.has_invalid_bytes_max {
             return Err(ErrorCode::UnknownServerError);
         }
         let request = ReadRequest {
-            // If the follower's last epoch reaches this offset, it also reaches the fetch offset.
-            offset: Offset(unsent.unwrap_or(requested.fetch_offset)),
+            offset: Offset(requested.fetch_offset),
             leader_epoch: requested.current_leader_epoch,
             last_fetched_epoch: requested.last_fetched_epoch,
             isolation,
-            follower: self.follower.map(|(id, _)| id),
-            leader_only: self.follower.is_some() || self.needs_leader(partition),
-            bytes_max: if is_held_back { 0 } else { of_partition.min(limits.bytes_max) },
-            at_least_one: limits.at_least_one && !is_held_back,
+            follower: None,
+            leader_only: self.needs_leader(partition),
+            bytes_max: of_partition.min(limits.bytes_max),
+            at_least_one: limits.at_least_one,
             whole_batches: self.has_quota,
-            checks_crcs: self.follower.is_none() && self.checks_crcs(partition),
-            takes_references: self.takes_references,
+            checks_crcs: self.checks_crcs(partition),
+            takes_references: false,
         };
         partition.metrics.fetch_requests.inc();
         if let Some((redirect, offsets)) = self.redirect(partition, requested) {
-            return Ok(((redirect, None), Availability::of(&Fetched::nothing(offsets))));
+            return Ok((redirect, Availability::of(&Fetched::nothing(offsets))));
         }
         match partition.read(request).await {
             Ok(fetched) => {
-                if let Some(follower) = self.follower
-                    && fetched.diverging.is_none()
-                {
-                    if self.is_stale_incarnation(follower) {
-                        return Err(ErrorCode::NotLeaderOrFollower);
-                    }
-                    self.update_follower(partition, requested, follower).await;
-                }
                 let availability = Availability::of(&fetched);
-                Ok((self.result_of(requested.partition, &request, fetched), availability))
+                Ok((partition_response(requested.partition, fetched, isolation), availability))
             }
             Err(ReadError::Leader(LeaderError::NotLeader)) if !request.leader_only => {
                 Box::pin(self.read_at_leader(partition, &request)).await
             }
-            Err(error) => {
-                partition.metrics.failed_fetch_requests.inc();
-                if let ReadError::Io(io) = &error {
-                    partition.operation_failed(&self.broker.log_dirs, io);
-                }
-                if let (ReadError::OutOfRange, Some((follower, _))) = (&error, self.follower)
-                    && partition.is_newly_ahead(follower, request.offset, requested.last_fetched_epoch)
-                {
-                    let topic = &partition.topic;
-                    let index = partition.id.partition;
-                    logging::warn!(%topic, index, follower, offset = %request.offset, "follower is ahead of the leader's log");
-                }
-                Err(error.code())
-            }
+            Err(error) => Err(read_failed(&self.broker, partition, &request, &error)),
         }
     }
 

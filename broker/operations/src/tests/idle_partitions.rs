@@ -1,8 +1,10 @@
 //! Tests that a fetch session leaves out idle partitions, and still reports every change of them.
 
+use ::metadata::Record;
 use protocol::ids::PartitionId;
-use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::fetch_request::ReplicaState;
+use protocol::messages::{DeleteRecordsRequest, RegisterBrokerRecord};
 
 use super::fetch_waiting::{partitions, reads};
 use super::fetching_by_session::{shown, topic};
@@ -48,6 +50,100 @@ impl Session {
     }
 }
 
+/// The replica ids of a consumer and of a follower.
+const CLIENTS: [i32; 2] = [-1, 2];
+
+/// Creates the topic `t` with the replicas that the client needs.
+async fn create_topic(rig: &Rig, replica_id: i32) -> Uuid {
+    let replicas = if replica_id < 0 { vec![1] } else { vec![1, replica_id] };
+    let topic_id = rig.controller.create_topic("t", PARTITIONS, &replicas, &[]);
+    rig.until(|rig| rig.broker.metadata.applied().topics.by_id(topic_id).is_some()).await;
+    topic_id
+}
+
+#[test]
+fn a_follower_reads_only_the_partitions_that_changed_or_are_named() {
+    with_broker(&[], async |rig: Rig| {
+        let id = create_topic(&rig, 2).await;
+        let mut session = Session::open(&rig, 2).await;
+        let before = reads(&rig, id);
+        assert_eq!(session.fetch(&[]).await, []);
+        assert_eq!(reads(&rig, id), before);
+        rig.put("t", 7).await;
+        assert_eq!(session.fetch(&[]).await, [(7, 0, 0, 1)]);
+        assert_eq!(session.fetch(&[]).await, [(7, 0, 0, 1)], "the follower has not advanced");
+        assert_eq!(reads(&rig, id), before + 2);
+        assert_eq!(session.fetch(&[(7, 1)]).await, [(7, 0, 1, 0)]);
+        assert_eq!(session.fetch(&[(8, 5)]).await, [(8, 1, -1, 0)]);
+        assert_eq!(session.fetch(&[(8, 0)]).await, [(8, 0, 0, 0)], "the end of an error is reported");
+    });
+}
+
+#[test]
+fn no_partition_of_a_follower_starves_in_small_responses() {
+    with_broker(&[], async |rig: Rig| {
+        create_topic(&rig, 2).await;
+        let mut session = Session::open(&rig, 2).await;
+        session.request.max_bytes = 1;
+        for partition in [4, 5, 6] {
+            rig.put("t", partition).await;
+        }
+        for partition in [4, 5, 6, 4] {
+            assert_eq!(session.fetch(&[]).await, [(partition, 0, 0, 1)]);
+        }
+    });
+}
+
+#[test]
+fn the_session_of_a_follower_notices_that_another_incarnation_has_registered() {
+    with_broker(&[], async |rig: Rig| {
+        let register = || {
+            let broker_epoch = rig.controller.image().end_offset;
+            let record =
+                RegisterBrokerRecord { broker_id: 2, broker_epoch, fenced: false, ..Default::default() };
+            rig.controller.append(vec![Record::from(record)])
+        };
+        let replica_state = ReplicaState { replica_id: 2, replica_epoch: register(), ..Default::default() };
+        let topics = vec![topic("", create_topic(&rig, 2).await, &[(0, 0)])];
+        let mut request = FetchRequest { topics, replica_state, session_epoch: 0, ..Default::default() };
+        let connection = rig.connect().await;
+        for is_replaced in [false, false, false, true] {
+            if is_replaced {
+                let epoch = register();
+                rig.until(|rig| rig.broker.metadata.current().end_offset > epoch).await;
+            }
+            let response = connection.call(17, &request).await.unwrap();
+            let is_refused = shown(&response) == [[(0, ErrorCode::NotLeaderOrFollower.code(), -1, 0)]];
+            assert_eq!((response.error_code, is_refused), (0, is_replaced));
+            request.session_id = response.session_id;
+            request.session_epoch += 1;
+        }
+    });
+}
+
+#[test]
+fn a_fetch_that_ends_a_waiting_one_reports_what_that_has_seen() {
+    with_broker(&[], async |rig: Rig| {
+        create_topic(&rig, 2).await;
+        let mut session = Session::open(&rig, 2).await;
+        rig.put("t", 7).await;
+        assert_eq!(session.fetch(&[]).await, [(7, 0, 0, 1)]);
+        let topics = vec![topic("t", Uuid::ZERO, &[(7, 1)])];
+        let waiting =
+            FetchRequest { topics, max_wait_ms: 60_000, fetches_in_flight: 0, ..session.request.clone() };
+        session.request.session_epoch += 1;
+        session.request.fetches_in_flight = 1;
+        let connection = session.connection.clone();
+        let next = async {
+            rig.host.clock().sleep(Duration::from_millis(10)).await;
+            session.fetch(&[]).await
+        };
+        let (ended, next) = tokio::join!(connection.call(12, &waiting), next);
+        assert_eq!(ended.map(|it| (it.error_code, it.responses.len())).unwrap(), (0, 0));
+        assert_eq!(next, [(7, 0, 1, 0)]);
+    });
+}
+
 #[test]
 fn a_fetch_reads_only_the_partitions_that_changed_or_are_named() {
     with_broker(&[], async |rig: Rig| {
@@ -71,22 +167,25 @@ fn a_fetch_reads_only_the_partitions_that_changed_or_are_named() {
 
 #[test]
 fn records_of_idle_partitions_end_the_wait_when_they_reach_min_bytes() {
-    with_broker(&[], async |rig: Rig| {
-        rig.topic_of("t", PARTITIONS).await;
-        let mut session = Session::open(&rig, -1).await;
-        session.request.max_wait_ms = 60_000;
-        session.request.min_bytes = 3 * batch(&["x"]).to_bytes().len() as i32;
-        let (clock, began) = (rig.host.clock(), rig.host.clock().now());
-        let produce = async {
-            for partition in [3, 40, 3] {
-                clock.sleep(Duration::from_millis(100)).await;
-                rig.put("t", partition).await;
-            }
-        };
-        let (responses, ()) = tokio::join!(session.fetch(&[]), produce);
-        assert_eq!(responses, [(3, 0, 2, 2), (40, 0, 1, 1)]);
-        assert!(clock.now() - began < Duration::from_millis(500));
-    });
+    for replica_id in CLIENTS {
+        with_broker(&[], async move |rig: Rig| {
+            create_topic(&rig, replica_id).await;
+            let mut session = Session::open(&rig, replica_id).await;
+            session.request.max_wait_ms = 60_000;
+            session.request.min_bytes = 3 * batch(&["x"]).to_bytes().len() as i32;
+            let (clock, began) = (rig.host.clock(), rig.host.clock().now());
+            let produce = async {
+                for partition in [3, 40, 3] {
+                    clock.sleep(Duration::from_millis(100)).await;
+                    rig.put("t", partition).await;
+                }
+            };
+            let (responses, ()) = tokio::join!(session.fetch(&[]), produce);
+            let committed = |count: i64| if replica_id < 0 { count } else { 0 };
+            assert_eq!(responses, [(3, 0, committed(2), 2), (40, 0, committed(1), 1)]);
+            assert!(clock.now() - began < Duration::from_millis(500));
+        });
+    }
 }
 
 #[test]
@@ -141,12 +240,14 @@ fn a_follower_gets_the_high_watermark_of_an_idle_partition() {
 
 #[test]
 fn an_abandoned_session_does_not_keep_a_deleted_partition() {
-    with_broker(&[], async |rig: Rig| {
-        let topic_id = rig.topic_of("t", PARTITIONS).await;
-        let _session = Session::open(&rig, -1).await;
-        let partition =
-            Arc::downgrade(&rig.broker.replicas.find(PartitionId { topic_id, partition: 0 }).unwrap());
-        rig.delete(topic_id).await;
-        rig.until(|_| partition.upgrade().is_none()).await;
-    });
+    for replica_id in CLIENTS {
+        with_broker(&[], async move |rig: Rig| {
+            let topic_id = create_topic(&rig, replica_id).await;
+            let _session = Session::open(&rig, replica_id).await;
+            let partition =
+                Arc::downgrade(&rig.broker.replicas.find(PartitionId { topic_id, partition: 0 }).unwrap());
+            rig.delete(topic_id).await;
+            rig.until(|_| partition.upgrade().is_none()).await;
+        });
+    }
 }

@@ -9,6 +9,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::Waker;
 
 use host::{Instant, Map};
 use protocol::messages::fetch_response::PartitionData;
@@ -16,7 +17,8 @@ use protocol::{ErrorCode, Str, Uuid};
 use tokio::sync::oneshot;
 
 use super::ReadTerms;
-use crate::partition::waiters::{Isolation, Parked, Wake};
+use super::follower::Remembered;
+use crate::partition::waiters::{Parked, Wake};
 use crate::partition::{Offsets, ParkGuard, Partition};
 
 /// The fetch parameters of one partition.
@@ -45,10 +47,6 @@ pub enum SentRecords {
 }
 
 impl PartitionRequest {
-    pub fn wake(&self, isolation: Isolation) -> Wake {
-        Wake { isolation, at_any_change: self.high_watermark != i64::MAX }
-    }
-
     /// The first offset that the client neither has nor is about to get. None until the client reports it.
     pub fn unsent_offset(&self) -> Option<i64> {
         match self.sent {
@@ -119,73 +117,79 @@ impl SessionKey {
 
 /// A partition of a session.
 #[derive(Debug)]
-struct CachedPartition {
-    requested: PartitionRequest,
+pub(super) struct CachedPartition {
+    pub(super) requested: PartitionRequest,
     /// The value last sent. -1 after an error or a divergence, so that the partition is reported again.
-    high_watermark: i64,
-    log_start_offset: i64,
-    /// Set while the partition is idle.
+    pub(super) high_watermark: i64,
+    pub(super) log_start_offset: i64,
+    /// Partitions are read in the order of their ranks.
+    rank: u64,
+    /// Always set while the partition is idle.
     parked: Option<ParkGuard>,
+    /// Only in the session of a follower.
+    pub(super) replica: Option<Remembered>,
 }
 
 impl CachedPartition {
-    fn record_offsets(&mut self, response: &PartitionData) {
-        self.high_watermark = known_high_watermark(response);
-        self.log_start_offset = response.log_start_offset;
-        if self.requested.high_watermark != i64::MAX {
-            self.requested.high_watermark = self.high_watermark;
-        }
+    /// Returns whether the offsets differ from those last sent.
+    pub(super) fn record_offsets(&mut self, high_watermark: i64, log_start_offset: i64) -> bool {
+        let has_changed = self.high_watermark != high_watermark || self.log_start_offset != log_start_offset;
+        self.high_watermark = high_watermark;
+        self.log_start_offset = log_start_offset;
+        has_changed
     }
 }
 
 /// Memory per partition, excluding its name: entry, key, positions and waiter, plus 50% for unused capacity in the maps.
 const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<SessionKey>() + 64) * 3 / 2;
 
-/// The partitions of a session in read order. A partition that returns records moves to the end, so none starves.
+/// The partitions of a session. A partition that returns records is read last the next time, so none starves.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) epoch: i32,
     pub(super) uses_topic_ids: bool,
-    order: BTreeMap<u64, CachedPartition>,
+    /// By place. A partition keeps its place while it is in the session.
+    partitions: BTreeMap<u64, CachedPartition>,
     places: Map<SessionKey, u64>,
     /// The places of the partitions that are not idle.
     active: BTreeSet<u64>,
-    /// The waiter of the idle partitions.
-    idle: Arc<Parked>,
+    /// The parked partitions notify it.
+    waiter: Arc<Parked>,
     /// The terms and the time of the last fetch that read all partitions.
     pub(super) full_read: Option<(ReadTerms, Instant)>,
-    /// Dropping this ends the wait of the newest fetch.
-    pub(super) waiting: Option<oneshot::Sender<()>>,
+    /// The newest fetch of a follower, while it waits.
+    pub(super) waiting: Option<Waker>,
     /// Completes when the newest queued fetch has ended.
     pub(super) last_queued: Option<oneshot::Receiver<()>>,
-    next_place: u64,
+    /// The next place or rank.
+    next_number: u64,
     bytes: usize,
 }
 
 impl Session {
-    /// Creates a session after its first response. The client's next request has epoch 1.
+    /// Creates a session from a full fetch. The client's next request has epoch 1.
     pub(super) fn new(places: Map<SessionKey, u64>, uses_topic_ids: bool) -> Session {
         Session {
             epoch: 1,
             uses_topic_ids,
-            order: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             places,
             active: BTreeSet::new(),
-            idle: Parked::new(0),
+            waiter: Parked::new(0),
             full_read: None,
             waiting: None,
             last_queued: None,
-            next_place: 0,
+            next_number: 0,
             bytes: 0,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.order.len()
+        self.partitions.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.order.is_empty()
+        self.partitions.is_empty()
     }
 
     /// The approximate memory usage of this session.
@@ -198,12 +202,21 @@ impl Session {
         PARTITION_BYTES + requested.topic.name().map_or(0, |name| name.len())
     }
 
-    /// Applies a request. New partitions go to the end, and existing ones keep their position.
-    pub(super) fn update(&mut self, requested: PartitionRequest) {
-        let key = SessionKey::new(&requested.topic, requested.partition);
-        match self.places.entry(key) {
+    pub(super) fn place_of(&self, requested: &PartitionRequest) -> Option<u64> {
+        self.places.get(&SessionKey::new(&requested.topic, requested.partition)).copied()
+    }
+
+    pub(super) fn at(&mut self, place: u64) -> &mut CachedPartition {
+        self.partitions.get_mut(&place).expect("every place has a partition")
+    }
+
+    /// Applies a request, and returns the place of its partition. New partitions are read last, and existing ones keep
+    /// their rank.
+    pub(super) fn update(&mut self, requested: &PartitionRequest) -> u64 {
+        let place = match self.places.entry(SessionKey::new(&requested.topic, requested.partition)) {
             Entry::Occupied(place) => {
-                let cached = self.order.get_mut(place.get()).expect("every place is in the order");
+                let place = *place.get();
+                let cached = self.at(place);
                 // Keep the topic name that was already resolved.
                 let topic = cached.requested.topic.clone();
                 // A follower that has truncated its log has nothing in flight.
@@ -211,40 +224,51 @@ impl Session {
                     cached.requested.sent.filter(|_| requested.fetch_offset >= cached.requested.fetch_offset);
                 // A response with a higher value may be in flight.
                 let high_watermark = requested.high_watermark.max(cached.high_watermark);
-                cached.requested = PartitionRequest { topic, sent, high_watermark, ..requested };
+                cached.requested = PartitionRequest { topic, sent, high_watermark, ..*requested };
                 cached.parked = None;
-                self.active.insert(*place.get());
+                place
             }
             Entry::Vacant(place) => {
-                place.insert(self.next_place);
-                self.bytes += Session::size_bytes_of(&requested);
-                let cached =
-                    CachedPartition { requested, high_watermark: -1, log_start_offset: -1, parked: None };
-                self.active.insert(self.next_place);
-                self.order.insert(self.next_place, cached);
-                self.next_place += 1;
+                let place = *place.insert(self.next_number);
+                self.next_number += 1;
+                self.bytes += Session::size_bytes_of(requested);
+                let cached = CachedPartition {
+                    requested: requested.clone(),
+                    high_watermark: -1,
+                    log_start_offset: -1,
+                    rank: place,
+                    parked: None,
+                    replica: None,
+                };
+                self.partitions.insert(place, cached);
+                place
             }
-        }
+        };
+        self.active.insert(place);
+        place
     }
 
     pub(super) fn forget(&mut self, topic: &TopicRef, partition: i32) {
         let Some(place) = self.places.remove(&SessionKey::new(topic, partition)) else { return };
-        let cached = self.order.remove(&place).expect("every place is in the order");
+        let cached = self.partitions.remove(&place).expect("every place has a partition");
         self.active.remove(&place);
         self.bytes -= Session::size_bytes_of(&cached.requested);
     }
 
-    /// Makes all partitions active.
+    /// Makes all partitions active, and forgets their replicas.
     pub(super) fn activate_all(&mut self) {
-        self.order.values_mut().for_each(|cached| cached.parked = None);
-        self.active = self.order.keys().copied().collect();
-        self.idle = Parked::new(0);
+        for cached in self.partitions.values_mut() {
+            cached.parked = None;
+            cached.replica = None;
+        }
+        self.active = self.partitions.keys().copied().collect();
+        self.waiter = Parked::new(0);
     }
 
-    /// Makes the idle partitions active whose offsets have changed, and passes each to `found`.
+    /// Makes the parked partitions active whose offsets have changed, and passes each to `found`.
     pub(super) fn activate_changed(&mut self, mut found: impl FnMut(&PartitionRequest, ParkGuard)) {
-        for place in self.idle.take_moved() {
-            if let Some(cached) = self.order.get_mut(&(place as u64))
+        for place in self.waiter.take_moved() {
+            if let Some(cached) = self.partitions.get_mut(&(place as u64))
                 && let Some(parked) = cached.parked.take()
             {
                 self.active.insert(place as u64);
@@ -253,84 +277,77 @@ impl Session {
         }
     }
 
-    /// Makes a partition idle until its offsets differ from `seen`.
-    pub(super) fn set_idle(
+    /// Lets a partition notify the waiter when its offsets differ from `seen`. Returns false if it has woken it already.
+    pub(super) fn park(
         &mut self,
-        requested: &PartitionRequest,
+        place: u64,
         partition: &Arc<Partition>,
-        isolation: Isolation,
+        wake: Wake,
         seen: &Offsets,
-    ) {
-        let Some(place) = self.places.get(&SessionKey::new(&requested.topic, requested.partition)) else {
-            return;
-        };
-        let cached = self.order.get_mut(place).expect("every place is in the order");
-        cached.parked = partition.park((&self.idle, *place as usize), requested.wake(isolation), seen);
-        if cached.parked.is_some() {
-            self.active.remove(place);
+    ) -> bool {
+        let parked = partition.park((&self.waiter, place as usize), wake, seen);
+        let cached = self.at(place);
+        cached.parked = parked;
+        cached.parked.is_some()
+    }
+
+    /// Makes a parked partition idle.
+    pub(super) fn deactivate(&mut self, place: u64) {
+        self.active.remove(&place);
+    }
+
+    pub(super) fn waiter(&self) -> Arc<Parked> {
+        Arc::clone(&self.waiter)
+    }
+
+    pub(super) fn active_count(&self) -> usize {
+        self.active.len()
+    }
+
+    /// Visits the active partitions with their places, in read order.
+    pub(super) fn for_each_active(&mut self, mut visit: impl FnMut(u64, &mut CachedPartition)) {
+        if let (1, Some(&place)) = (self.active.len(), self.active.first()) {
+            return visit(place, self.at(place));
         }
+        let mut ranked: Vec<_> =
+            self.active.iter().map(|place| (self.partitions[place].rank, *place)).collect();
+        ranked.sort_unstable();
+        ranked.into_iter().for_each(|(_, place)| visit(place, self.at(place)));
     }
 
-    /// The waiter of the idle partitions, if there are any.
-    pub(super) fn idle(&self) -> Option<Arc<Parked>> {
-        (self.active.len() < self.order.len()).then(|| Arc::clone(&self.idle))
-    }
-
-    /// The active partitions in order. Unknown topic ids are looked up again.
+    /// The active partitions in read order. Unknown topic ids are looked up again.
     pub(super) fn requested(&mut self, name_of: impl Fn(Uuid) -> Option<Str>) -> Vec<PartitionRequest> {
         let mut all = Vec::with_capacity(self.active.len());
-        for place in &self.active {
-            let cached = self.order.get_mut(place).expect("every place is in the order");
+        let mut name_bytes = 0;
+        self.for_each_active(|_, cached| {
             if let TopicRef::Id(id, name @ None) = &mut cached.requested.topic {
                 *name = name_of(*id);
-                self.bytes += name.as_ref().map_or(0, |name| name.len());
+                name_bytes += name.as_ref().map_or(0, |name| name.len());
             }
             all.push(cached.requested.clone());
-        }
+        });
+        self.bytes += name_bytes;
         all
     }
 
-    /// Records what a full response reported for a partition that `update` added.
-    pub(super) fn record_sent(&mut self, requested: &PartitionRequest, response: &PartitionData) {
-        let place = self.places.get(&SessionKey::new(&requested.topic, requested.partition));
-        if let Some(cached) = place.and_then(|place| self.order.get_mut(place)) {
-            cached.record_offsets(response);
-        }
+    /// Lets all other partitions be read before this one, which has returned records.
+    pub(super) fn move_to_end(&mut self, place: u64) {
+        let rank = self.next_number;
+        self.next_number += 1;
+        self.at(place).rank = rank;
     }
 
-    /// Whether an incremental response must include this partition. Records the values sent, and moves the partition to
-    /// the end if it returns records.
-    pub(super) fn record_if_changed(
-        &mut self,
-        requested: &PartitionRequest,
-        response: &PartitionData,
-    ) -> bool {
-        let key = SessionKey::new(&requested.topic, requested.partition);
-        let Some(place) = self.places.get_mut(&key) else { return false };
-        let cached = self.order.get_mut(place).expect("every place is in the order");
-        let is_error = response.error_code != ErrorCode::None.code();
-        let diverges = response.diverging_epoch.end_offset >= 0;
-        let has_records = response.records.as_ref().is_some_and(|records| !records.is_empty())
-            || !response.references.is_empty();
-        let has_changed = cached.high_watermark != response.high_watermark
-            || cached.log_start_offset != response.log_start_offset;
-        cached.record_offsets(response);
-        cached.requested.sent = requested.sent;
-        if has_records {
-            let cached = self.order.remove(place).expect("it was there");
-            self.active.remove(place);
-            self.active.insert(self.next_place);
-            *place = self.next_place;
-            self.order.insert(self.next_place, cached);
-            self.next_place += 1;
-        }
-        has_records || has_changed || is_error || diverges || response.preferred_read_replica >= 0
+    /// Records what a consumer's response says about a partition. Returns whether an incremental one must include it.
+    pub(super) fn record_for_consumer(&mut self, place: u64, response: &PartitionData) -> bool {
+        // A diverging client only truncates, so it needs the high watermark again even if that has not changed.
+        let is_taken =
+            response.error_code == ErrorCode::None.code() && response.diverging_epoch.end_offset < 0;
+        let high_watermark = if is_taken { response.high_watermark } else { -1 };
+        let has_changed = self.at(place).record_offsets(high_watermark, response.log_start_offset);
+        has_changed || !is_taken || has_records(response) || response.preferred_read_replica >= 0
     }
 }
 
-/// The high watermark that the client knows after a response. A diverging follower only truncates and ignores the rest,
-/// so it needs the value again even if it has not changed.
-fn known_high_watermark(response: &PartitionData) -> i64 {
-    let is_taken = response.error_code == ErrorCode::None.code() && response.diverging_epoch.end_offset < 0;
-    if is_taken { response.high_watermark } else { -1 }
+pub(super) fn has_records(response: &PartitionData) -> bool {
+    response.records.as_ref().is_some_and(|records| !records.is_empty())
 }

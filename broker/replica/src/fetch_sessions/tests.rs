@@ -83,9 +83,11 @@ impl FetchSessions {
     }
 
     fn create_of(&self, partitions: i32, is_follower: bool) -> i32 {
-        let mut request = request(0, 0, many(0..partitions));
-        request.terms.follower = is_follower.then_some((1, 1));
-        self.fetch(request, |_| partition_data(0, b"")).1
+        let request = request(0, 0, many(0..partitions));
+        match is_follower {
+            true => self.begin_for_follower(&request).expect("a full fetch is accepted").id,
+            false => self.fetch(request, |_| partition_data(0, b"")).1,
+        }
     }
 
     fn has(&self, id: i32) -> bool {
@@ -411,10 +413,15 @@ fn many_threads_leave_the_cache_in_order() {
             let (id, epoch) = known.filter(|_| roll(3) > 0).unwrap_or((0, 0));
             let first = roll(5) as i32;
             let mut request = request(id, epoch, many(first..first + roll(5) as i32));
-            request.terms.follower = (roll(2) == 0).then_some((1, 1));
             request.forgotten = many(0..roll(4) as i32).into_iter().map(|a| (a.topic, a.partition)).collect();
-            let (error, id, _) = sessions.fetch(request, |_| partition_data(first.into(), b"x"));
-            if error == ErrorCode::None && id != 0 {
+            let id = match roll(2) {
+                0 => sessions.begin_for_follower(&request).map_or(0, |session| session.id),
+                _ => match sessions.fetch(request, |_| partition_data(first.into(), b"x")) {
+                    (ErrorCode::None, id, _) => id,
+                    _ => 0,
+                },
+            };
+            if id != 0 {
                 shared.lock().push((id, next_epoch(epoch)));
             } else {
                 shared.lock().pop();

@@ -219,7 +219,8 @@ impl Partition {
                 self.log_start_moved.notify_waiters();
             }
             let change = state.expand(fetch.id);
-            (change, fetch.offset > state.offsets.high_watermark && state.is_waited_for(fetch.id))
+            let committed = state.offsets.high_watermark;
+            (change, fetch.offset > committed && state.commit_point().is_some_and(|point| point > committed))
         };
         if let Some(change) = change {
             submit(change);

@@ -6,7 +6,7 @@
 //! ```
 //! A set may leave out idle partitions. They join it when they change.
 //!
-//! This module knows nothing of requests, sessions, followers or quotas. A [`Reader`] adds those for each partition.
+//! This module knows nothing of requests, sessions or quotas. A [`Reader`] adds those for each partition.
 //!
 //! **Invariant:** a set holds one result for each partition. A new read replaces the old one and releases its bytes.
 
@@ -18,7 +18,7 @@ use host::{Clock, Instant};
 use protocol::ErrorCode;
 use tiered::Download;
 
-use super::waiters::{Isolation, Parked, Wake};
+use super::waiters::{Isolation, Parked};
 use super::{Offsets, ParkGuard, Partition};
 
 /// One partition of a set.
@@ -73,9 +73,6 @@ pub trait Reader {
         wanted: &PartitionRead<Self::Request>,
         limits: Limits,
     ) -> impl Future<Output = Outcome<Self::Response>> + Send;
-
-    /// When the partition is read again.
-    fn wake(request: &Self::Request, isolation: Isolation) -> Wake;
 
     /// The idle partitions that have changed. They are no longer idle.
     fn take_changed(&self) -> Vec<PartitionRead<Self::Request>>;
@@ -197,11 +194,7 @@ impl<R: Reader> ReadSet<R> {
         let all = self.reads.iter().zip(&self.outcomes).enumerate();
         let places = all.filter_map(|(index, (wanted, outcome))| {
             let partition = wanted.partition.as_ref().ok()?;
-            partition.park(
-                (parked, index),
-                R::wake(&wanted.request, self.isolation),
-                outcome.wait_from.as_ref()?,
-            )
+            partition.park((parked, index), self.isolation, outcome.wait_from.as_ref()?)
         });
         places.collect()
     }
@@ -213,13 +206,8 @@ impl<R: Reader> ReadSet<R> {
 
     /// Each local replica, with the size of the records that were read from it.
     pub fn bytes_by_partition(&self) -> impl Iterator<Item = (&Arc<Partition>, u64)> {
-        self.outcomes().map(|(partition, outcome)| (partition, outcome.bytes))
-    }
-
-    /// Each local replica, with its result.
-    pub fn outcomes(&self) -> impl Iterator<Item = (&Arc<Partition>, &Outcome<R::Response>)> {
         let all = self.reads.iter().zip(&self.outcomes);
-        all.filter_map(|(wanted, outcome)| Some((wanted.partition.as_ref().ok()?, outcome)))
+        all.filter_map(|(wanted, outcome)| Some((wanted.partition.as_ref().ok()?, outcome.bytes)))
     }
 
     /// The partitions that returned records, with their size.

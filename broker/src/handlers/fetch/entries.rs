@@ -13,7 +13,7 @@ use replica::partition::waiters::Isolation;
 use replica::partition::{Fetched, Partition, ReadRequest, Role};
 use zones::steering;
 
-use super::{Availability, Fetch, PartitionResult};
+use super::{Availability, Fetch};
 
 /// The first version with which a consumer can choose a follower (KIP-392).
 const FOLLOWER_READS_FROM: i16 = 11;
@@ -39,7 +39,7 @@ impl Fetch {
         &self,
         partition: &Partition,
         request: &ReadRequest,
-    ) -> Result<(PartitionResult, Availability), ErrorCode> {
+    ) -> Result<(PartitionData, Availability), ErrorCode> {
         let here = Availability::of(&Fetched::nothing(partition.offsets()));
         let error = match self.call_leader(partition, request).await {
             Some(mut data)
@@ -49,7 +49,7 @@ impl Fetch {
                 if bytes > request.bytes_max && !request.at_least_one {
                     data.records = Some(Records::default());
                 }
-                return Ok(((data, None), Availability { is_final: bytes > 0, ..here }));
+                return Ok((data, Availability { is_final: bytes > 0, ..here }));
             }
             Some(data) if data.error_code == ErrorCode::OffsetOutOfRange.code() => {
                 ErrorCode::OffsetOutOfRange

@@ -8,14 +8,14 @@ use protocol::messages::fetch_response::{
 };
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str};
-use replica::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
+use replica::fetch_sessions::{PartitionRequest, PartitionResponse, TopicRef};
 use replica::partition::read_set::ReadSet;
 use replica::partition::waiters::Isolation;
-use replica::partition::{Fetched, Offsets, Partition, ReadRequest};
+use replica::partition::{Fetched, Offsets, Partition};
 use replica::replication::append_marks;
 use zones::steering;
 
-use super::{Fetch, PartitionResult};
+use super::Fetch;
 use crate::handlers::standby::hides_epochs;
 
 /// The first version whose responses name the current leader (KIP-951). The field itself is older.
@@ -26,8 +26,7 @@ impl Fetch {
     pub(super) fn response(self, set: ReadSet<Fetch>) -> FetchResponse {
         let wait = self.charge(&set);
         for (requested, partition, bytes) in set.with_records() {
-            let offset = requested.unsent_offset().unwrap_or(requested.fetch_offset);
-            partition.note_fetch(self.cx.connection_id(), offset, bytes);
+            partition.note_fetch(self.cx.connection_id(), requested.fetch_offset, bytes);
         }
         let is_idle = |(requested, partition, seen): &(&PartitionRequest, &Arc<Partition>, &Offsets)| {
             requested.fetch_offset >= seen.readable_end(set.isolation()).0 && !self.has_topic_quota(partition)
@@ -36,20 +35,13 @@ impl Fetch {
         let Fetch { broker, cx, image, session, mut refused, .. } = self;
         let read = set.into_responses();
         let mut responses = Vec::with_capacity(read.len() + refused.len());
-        for (mut requested, (data, sent)) in read {
-            // Otherwise the partition is reported when the follower has stated its log end.
-            if requested.unsent_offset().is_some() {
-                requested.sent = sent.or(requested.sent);
-                responses.push(PartitionResponse { requested, data });
-            }
-        }
+        responses.extend(read.map(|(requested, data)| PartitionResponse { requested, data }));
         responses.append(&mut refused);
         let reply = broker.fetch_sessions.finish(&session, responses);
         let mut response = FetchResponse { session_id: reply.session_id, ..Default::default() };
         response.error_code = reply.error.code();
         response.throttle_time_ms = wait.as_millis() as i32;
         let mut leaders = std::collections::BTreeMap::new();
-        let mut last: Option<TopicRef> = None;
         for PartitionResponse { requested, data } in reply.responses {
             let leader = data.current_leader.leader_id;
             if leader >= 0
@@ -58,13 +50,7 @@ impl Fetch {
             {
                 leaders.insert(leader, (endpoint, rack));
             }
-            if last.as_ref().is_some_and(|topic| topic.is_same(&requested.topic)) {
-                let topic = response.responses.last_mut().expect("one was pushed for the first partition");
-                topic.partitions.push(data);
-            } else {
-                response.responses.push(topic_response(&requested.topic, vec![data]));
-                last = Some(requested.topic);
-            }
+            add_partition(&mut response, &requested.topic, data);
         }
         let endpoint = |(node_id, (endpoint, rack)): (i32, (metadata::Endpoint, Option<Str>))| NodeEndpoint {
             node_id,
@@ -77,19 +63,6 @@ impl Fetch {
             response.node_endpoints = leaders.into_iter().map(endpoint).collect();
         }
         response
-    }
-
-    pub(super) fn result_of(&self, index: i32, request: &ReadRequest, fetched: Fetched) -> PartitionResult {
-        let sent = if fetched.completes_epoch {
-            SentRecords::EndAt(fetched.offsets.log_end.0)
-        } else {
-            SentRecords::BeginAt(request.offset.0)
-        };
-        let mut data = partition_response(index, fetched, request.isolation);
-        if self.can_overlap {
-            data.read_offset = request.offset.0;
-        }
-        (data, self.can_overlap.then_some(sent))
     }
 
     pub(super) fn refuse(&mut self, requested: PartitionRequest, error: ErrorCode) {
@@ -119,14 +92,7 @@ impl Fetch {
     }
 
     fn refused(&self, requested: &PartitionRequest, error: ErrorCode) -> PartitionData {
-        let mut response = PartitionData {
-            partition_index: requested.partition,
-            error_code: error.code(),
-            high_watermark: -1,
-            aborted_transactions: None,
-            records: Some(Records::default()),
-            ..Default::default()
-        };
+        let mut response = error_response(requested.partition, error);
         let reports_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
             && !hides_epochs(&self.image);
         let name =
@@ -173,12 +139,25 @@ pub(super) fn refused_all(request: &FetchRequest, version: i16, error: ErrorCode
     FetchResponse { error_code, session_id, responses, ..Default::default() }
 }
 
-fn topic_response(topic: &TopicRef, partitions: Vec<PartitionData>) -> FetchableTopicResponse {
-    match topic {
-        TopicRef::Name(name) => {
-            FetchableTopicResponse { topic: name.clone(), partitions, ..Default::default() }
-        }
-        TopicRef::Id(id, _) => FetchableTopicResponse { topic_id: *id, partitions, ..Default::default() },
+/// Adds a partition to the last topic of a response, or else to a new one.
+pub(super) fn add_partition(response: &mut FetchResponse, topic: &TopicRef, data: PartitionData) {
+    let new = match (topic, response.responses.last_mut()) {
+        (TopicRef::Name(name), Some(last)) if last.topic == *name => return last.partitions.push(data),
+        (TopicRef::Id(id, _), Some(last)) if last.topic_id == *id => return last.partitions.push(data),
+        (TopicRef::Name(name), _) => FetchableTopicResponse { topic: name.clone(), ..Default::default() },
+        (TopicRef::Id(id, _), _) => FetchableTopicResponse { topic_id: *id, ..Default::default() },
+    };
+    response.responses.push(FetchableTopicResponse { partitions: vec![data], ..new });
+}
+
+pub(super) fn error_response(index: i32, error: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index: index,
+        error_code: error.code(),
+        high_watermark: -1,
+        aborted_transactions: None,
+        records: Some(Records::default()),
+        ..Default::default()
     }
 }
 

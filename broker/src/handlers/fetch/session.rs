@@ -21,7 +21,8 @@ pub(super) fn session_request(
     let uses_topic_ids = version >= 13;
     let topic_ref = |name: &Str, id: Uuid| {
         if uses_topic_ids {
-            return TopicRef::Id(id, name_of(image, id));
+            // Only the permissions of a consumer depend on the name.
+            return TopicRef::Id(id, if follower.is_none() { name_of(image, id) } else { None });
         }
         let known = image.topics.by_name(name).map(|topic| topic.name.clone());
         TopicRef::Name(known.unwrap_or_else(|| name.detached()))

@@ -7,7 +7,7 @@
 //!   fetch 3: has 14, one in flight   -->  acknowledges 14, and waits for records or for the next fetch
 //! ```
 //! Producers at a follower wait for two responses: the records, and the high watermark. So while an urgent
-//! topic gets records, the follower keeps spare fetches queued at the leader (`handlers/fetch/queued.rs`).
+//! topic gets records, the follower keeps spare fetches queued at the leader (`handlers/fetch/followers.rs`).
 //!
 //! **Invariant:** a fetch acknowledges only what the follower has stored. Responses are applied in order, to the
 //! partitions and leader epochs of their request. Only a fetch that overlaps with no other can cause a truncation.
