@@ -57,7 +57,7 @@ fn default_value(field: &Field) -> String {
         Kind::Bytes => "Bytes::new()".to_owned(),
         Kind::Records => "Records::default()".to_owned(),
         Kind::Array(_) => "Vec::new()".to_owned(),
-        Kind::Struct(_) => "Default::default()".to_owned(),
+        Kind::Struct(name) => format!("{name}::default()"),
     };
     if nullable { format!("Some({value})") } else { value }
 }
@@ -82,7 +82,7 @@ fn is_set(field: &Field) -> String {
                 format!("self.{name}")
             }
         }
-        (None, _) => format!("self.{name} != Self::default().{name}"),
+        (None, _) => format!("self.{name} != {}", default_value(field)),
     }
 }
 

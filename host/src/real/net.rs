@@ -216,7 +216,10 @@ pub(crate) enum RealRead {
 impl RealRead {
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
         match self {
-            RealRead::Plain(tcp) | RealRead::KernelTls(tcp) => tcp.readable().await,
+            // Unlike `readable`, this needs no list of waiters.
+            RealRead::Plain(tcp) | RealRead::KernelTls(tcp) => {
+                std::future::poll_fn(|cx| tcp.poll_read_ready(cx)).await
+            }
             RealRead::Tls(tls) => tls.readable().await,
         }
     }

@@ -46,7 +46,7 @@ pub struct Decoder {
     is_request: bool,
 }
 
-/// Reads the payload of a tag; false if it does not know that tag.
+/// Reads the payload of a tag; false if it does not know that tag, and has read nothing.
 type TaggedField<'a> = dyn FnMut(u32, &mut Decoder) -> Result<bool, DecodeError> + 'a;
 
 impl Decoder {
@@ -289,12 +289,11 @@ impl Decoder {
         for _ in 0..count {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;
-            let payload = self.take(size)?;
-            let mut inner = Decoder { rest: payload.clone(), ..*self };
+            let mut inner = Decoder { rest: self.take(size)?, ..*self };
             if field(tag, &mut inner)? {
                 inner.finish()?;
             } else {
-                unknown(tag, payload)?;
+                unknown(tag, inner.rest)?;
             }
             self.budget_bytes = inner.budget_bytes;
         }

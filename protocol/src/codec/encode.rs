@@ -1,12 +1,11 @@
 //! Writing Kafka's primitive types as chunks.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::{Chunk, Records, Str, Uuid};
 
 /// A payload of at least this size is passed on as a chunk of its own; a smaller one is cheaper to copy.
 const SHARED_BYTES_MIN: usize = 1 << 10;
-const TAGGED_BYTES_USUAL: usize = 64;
 
 /// The reason why a message cannot be encoded in a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,10 +23,10 @@ pub enum EncodeError {
 /// Collects small fields in one buffer and keeps large payloads as separate chunks.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    chunks: Vec<Chunk>,
-    /// Bytes in `chunks`.
-    sealed_bytes: u64,
-    tail: BytesMut,
+    buffer: Vec<u8>,
+    /// Each with the number of bytes in `buffer` that precede it.
+    payloads: Vec<(usize, Chunk)>,
+    payload_bytes: u64,
     errors: ErrorTally,
 }
 
@@ -57,46 +56,58 @@ impl Encoder {
         Encoder::default()
     }
 
-    /// An encoder whose first buffer takes `capacity` bytes without growing.
+    /// An encoder whose buffer takes `capacity` bytes without growing.
     pub fn with_capacity(capacity: usize) -> Encoder {
-        Encoder { tail: BytesMut::with_capacity(capacity), ..Encoder::default() }
+        Encoder { buffer: Vec::with_capacity(capacity), ..Encoder::default() }
     }
 
     /// Bytes written so far, file regions included.
     pub fn len(&self) -> u64 {
-        self.sealed_bytes + self.tail.len() as u64
+        self.payload_bytes + self.buffer.len() as u64
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    pub fn into_chunks(mut self) -> Vec<Chunk> {
-        if !self.tail.is_empty() {
-            // Unlike `seal`, this does not split the buffer, which would allocate a reference count.
-            self.chunks.push(Chunk::Bytes(self.tail.freeze()));
+    /// Passes the chunks to `take`, in order.
+    pub fn for_each_chunk(self, mut take: impl FnMut(Chunk)) {
+        let mut rest = Bytes::from(self.buffer);
+        let mut taken_bytes = 0;
+        for (position, payload) in self.payloads {
+            if position > taken_bytes {
+                take(Chunk::Bytes(rest.split_to(position - taken_bytes)));
+                taken_bytes = position;
+            }
+            take(payload);
         }
-        self.chunks
+        if !rest.is_empty() {
+            take(Chunk::Bytes(rest));
+        }
+    }
+
+    pub fn into_chunks(self) -> Vec<Chunk> {
+        let mut chunks = Vec::new();
+        self.for_each_chunk(|chunk| chunks.push(chunk));
+        chunks
     }
 
     /// Returns all bytes in one buffer, or None if the chunks include a file region.
-    pub fn into_bytes(mut self) -> Option<Bytes> {
-        if self.chunks.is_empty() {
-            return Some(self.tail.freeze());
+    pub fn into_bytes(self) -> Option<Bytes> {
+        if self.payloads.is_empty() {
+            return Some(Bytes::from(self.buffer));
         }
-        self.seal();
-        Records::from(self.chunks).to_bytes()
+        Records::from(self.into_chunks()).to_bytes()
     }
 
-    fn seal(&mut self) {
-        if !self.tail.is_empty() {
-            self.sealed_bytes += self.tail.len() as u64;
-            self.chunks.push(Chunk::Bytes(self.tail.split().freeze()));
-        }
-    }
-
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.tail.put_slice(bytes);
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// Replaces a field of a header, such as the length of a frame. No payload may precede it.
+    pub fn set_i32(&mut self, position: usize, value: i32) {
+        self.buffer[position..position + 4].copy_from_slice(&value.to_be_bytes());
     }
 
     /// Appends a payload without a length; large ones are shared, not copied.
@@ -108,21 +119,30 @@ impl Encoder {
     }
 
     fn chunk(&mut self, chunk: Chunk) {
-        self.seal();
-        self.sealed_bytes += chunk.len();
-        self.chunks.push(chunk);
+        self.payload_bytes += chunk.len();
+        self.payloads.push((self.buffer.len(), chunk));
+    }
+
+    /// Appends chunks without a length.
+    pub fn chunks(&mut self, chunks: &[Chunk]) {
+        for chunk in chunks {
+            match chunk {
+                Chunk::Bytes(bytes) => self.shared(bytes),
+                region => self.chunk(region.clone()),
+            }
+        }
     }
 
     pub fn bool(&mut self, value: bool) {
-        self.tail.put_u8(u8::from(value));
+        self.buffer.push(u8::from(value));
     }
 
     pub fn i8(&mut self, value: i8) {
-        self.tail.put_i8(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn i16(&mut self, value: i16) {
-        self.tail.put_i16(value);
+        self.raw(&value.to_be_bytes());
     }
 
     /// Writes an error code and counts it.
@@ -137,36 +157,36 @@ impl Encoder {
     }
 
     pub fn u16(&mut self, value: u16) {
-        self.tail.put_u16(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn i32(&mut self, value: i32) {
-        self.tail.put_i32(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn u32(&mut self, value: u32) {
-        self.tail.put_u32(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn i64(&mut self, value: i64) {
-        self.tail.put_i64(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn f64(&mut self, value: f64) {
-        self.tail.put_f64(value);
+        self.raw(&value.to_be_bytes());
     }
 
     pub fn uuid(&mut self, value: Uuid) {
-        self.tail.put_u128(value.0);
+        self.raw(&value.0.to_be_bytes());
     }
 
     /// An unsigned LEB128 integer.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.tail.put_u8(value as u8 | 0x80);
+            self.buffer.push(value as u8 | 0x80);
             value >>= 7;
         }
-        self.tail.put_u8(value as u8);
+        self.buffer.push(value as u8);
     }
 
     fn compact_length(&mut self, length: usize) -> Result<(), EncodeError> {
@@ -227,12 +247,7 @@ impl Encoder {
     pub fn records(&mut self, value: &Records, flexible: bool) -> Result<(), EncodeError> {
         let length = usize::try_from(value.len()).map_err(|_| EncodeError::TooLong(usize::MAX))?;
         self.wide_length(length, flexible)?;
-        for chunk in value.chunks() {
-            match chunk {
-                Chunk::Bytes(bytes) => self.shared(bytes),
-                region => self.chunk(region.clone()),
-            }
-        }
+        self.chunks(value.chunks());
         Ok(())
     }
 
@@ -290,29 +305,30 @@ impl Encoder {
         }
     }
 
-    /// Writes a tagged field. It is encoded separately, because its size must precede it.
+    /// Writes a tagged field. Its error codes are not counted.
     pub fn tagged(
         &mut self,
         tag: u32,
         write: impl FnOnce(&mut Encoder) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let mut inner = Encoder::with_capacity(TAGGED_BYTES_USUAL);
-        write(&mut inner)?;
-        self.sized(tag, inner)
+        self.uvarint(tag);
+        let position = self.buffer.len();
+        let before = self.len();
+        let errors = self.take_errors();
+        write(self)?;
+        self.errors = errors;
+        self.insert_size(position, self.len() - before)
     }
 
-    fn sized(&mut self, tag: u32, inner: Encoder) -> Result<(), EncodeError> {
-        self.uvarint(tag);
-        self.uvarint(u32::try_from(inner.len()).map_err(|_| EncodeError::TooLong(usize::MAX))?);
-        if inner.chunks.is_empty() && inner.tail.len() < SHARED_BYTES_MIN {
-            self.raw(&inner.tail);
-            return Ok(());
-        }
-        for chunk in inner.into_chunks() {
-            match chunk {
-                Chunk::Bytes(bytes) => self.shared(&bytes),
-                region => self.chunk(region),
-            }
+    /// Puts the size of a field in front of it.
+    fn insert_size(&mut self, position: usize, size: u64) -> Result<(), EncodeError> {
+        let end = self.buffer.len();
+        self.uvarint(u32::try_from(size).map_err(|_| EncodeError::TooLong(usize::MAX))?);
+        let size_bytes = self.buffer.len() - end;
+        self.buffer[position..].rotate_right(size_bytes);
+        // The tag separates earlier payloads from the field.
+        for (at, _) in self.payloads.iter_mut().rev().take_while(|(at, _)| *at >= position) {
+            *at += size_bytes;
         }
         Ok(())
     }

@@ -96,6 +96,27 @@ fn small_payloads_are_gathered_and_large_ones_are_chunks_of_their_own() {
 }
 
 #[test]
+fn the_size_of_a_tagged_field_precedes_it_and_counts_its_payloads() {
+    for length in [0, 126, 127, 1023, 1024, 20_000] {
+        let payload = Bytes::from(vec![7; length]);
+        let all = written(|out| {
+            out.shared(&payload);
+            let field = |out: &mut Encoder| {
+                out.shared(&payload);
+                out.error_code(3);
+                Ok(())
+            };
+            out.tagged(5, |out| out.tagged(6, field)).expect("short");
+            assert_eq!(out.take_errors(), ErrorTally::default());
+        });
+        let sized =
+            |tag, field: &[u8]| [&[tag], &*written(|out| out.uvarint(field.len() as u32)), field].concat();
+        let inner = sized(6, &[&payload[..], &[0, 3]].concat());
+        assert_eq!(all, [&payload[..], &sized(5, &inner)].concat(), "{length}");
+    }
+}
+
+#[test]
 fn a_tag_is_read_inside_of_its_payload_only() {
     // Tag 0 of two bytes, then one byte of the message; the field tries to read four.
     let mut d = input(&[1, 0, 2, 9, 9, 7]);

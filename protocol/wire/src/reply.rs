@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use protocol::header::response_header_version;
 use protocol::{ApiKey, EncodeError, Encoder, ErrorTally, Message};
 
@@ -104,56 +104,48 @@ pub(crate) struct Addressed {
 
 impl Addressed {
     pub(crate) fn message<T: Message>(self, message: &T) -> Result<Encoded, EncodeError> {
-        // Reserves space for the frame length, so that a small response is a single buffer.
-        let mut out = Encoder::with_capacity(256);
-        self.start(&mut out);
+        let mut out = self.start();
         message.encode(&mut out, self.version)?;
-        let errors = out.take_errors();
-        Ok(Encoded { errors, ..framed(out.into_chunks()) })
+        Ok(framed(out))
     }
 
     pub(crate) fn body(self, body: Body) -> Encoded {
-        let mut out = Encoder::with_capacity(16);
-        self.start(&mut out);
-        let mut chunks = out.into_chunks();
-        chunks.extend(body.chunks);
-        Encoded { errors: body.errors, ..framed(chunks) }
+        let mut out = self.start();
+        out.chunks(&body.chunks);
+        Encoded { errors: body.errors, ..framed(out) }
     }
 
-    fn start(self, out: &mut Encoder) {
-        out.i32(0); // The length, known at the end.
+    fn start(self) -> Encoder {
+        let mut out = start_frame();
         out.i32(self.correlation_id);
         if response_header_version(self.key, self.version) >= 1 {
             out.uvarint(0); // No tags.
         }
+        out
     }
+}
+
+/// An encoder for [`framed`]. It reserves space for the length, so that a small frame is a single buffer.
+pub(crate) fn start_frame() -> Encoder {
+    let mut out = Encoder::with_capacity(256);
+    out.i32(0);
+    out
 }
 
 /// Writes the length into the first four bytes and converts regions to file regions.
-pub(crate) fn framed(chunks: Vec<protocol::Chunk>) -> Encoded {
-    let length: u64 = chunks.iter().map(protocol::Chunk::len).sum::<u64>() - 4;
-    let length = i32::try_from(length).expect("a response is bounded by what its request may ask for");
-    let mut encoded = Encoded { chunks: VecDeque::with_capacity(chunks.len()), ..Encoded::default() };
-    for (at, chunk) in chunks.into_iter().enumerate() {
-        match chunk {
-            protocol::Chunk::Bytes(bytes) => {
-                let bytes = if at == 0 { with_length(bytes, length) } else { bytes };
-                encoded.memory_bytes += bytes.len();
-                encoded.chunks.push_back(host::Chunk::Bytes(bytes));
-            }
-            protocol::Chunk::Region(region) => {
-                encoded.chunks.push_back(host::Chunk::File(file_region(&region)))
-            }
+pub(crate) fn framed(mut out: Encoder) -> Encoded {
+    let length = i32::try_from(out.len() - 4).expect("a response is bounded by what its request may ask for");
+    out.set_i32(0, length);
+    let mut encoded =
+        Encoded { errors: out.take_errors(), chunks: VecDeque::with_capacity(4), memory_bytes: 0 };
+    out.for_each_chunk(|chunk| match chunk {
+        protocol::Chunk::Bytes(bytes) => {
+            encoded.memory_bytes += bytes.len();
+            encoded.chunks.push_back(host::Chunk::Bytes(bytes));
         }
-    }
+        protocol::Chunk::Region(region) => encoded.chunks.push_back(host::Chunk::File(file_region(&region))),
+    });
     encoded
-}
-
-fn with_length(first: Bytes, length: i32) -> Bytes {
-    // The encoder's buffer has one owner, so this does not copy.
-    let mut first = first.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-    (&mut first[..4]).put_i32(length);
-    first.freeze()
 }
 
 fn file_region(region: &protocol::Region) -> host::FileRegion {

@@ -24,9 +24,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use super::security::ClientSecurity;
 use crate::budget::FrameBudget;
 use crate::frame::{FrameReader, Progress};
-use crate::reply::{Body, Encoded, framed};
+use crate::reply::{Body, Encoded, framed, start_frame};
 
 const TASK_ENDED: &str = "its task ended";
+/// It follows the length, the API key and the version.
+const CORRELATION_ID_POSITION: usize = 8;
 
 /// The reason why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -212,28 +214,47 @@ impl Connection {
 
     /// Queues a request. Requests are sent in the order in which these calls return. Waits only at the in-flight limit.
     pub async fn submit<R: Request>(&self, version: i16, request: &R) -> Result<Pending, CallError> {
-        let body = encode_body(version, request)?;
-        self.submit_raw(R::KEY, version, body).await
+        self.submit_frame(R::KEY, version, self.encode(version, request)?).await
     }
 
     /// Queues an encoded body.
     pub async fn submit_raw(&self, key: ApiKey, version: i16, body: Body) -> Result<Pending, CallError> {
+        let mut frame = self.start_request(key, version)?;
+        frame.chunks(&body.chunks);
+        self.submit_frame(key, version, frame).await
+    }
+
+    async fn submit_frame(&self, key: ApiKey, version: i16, frame: Encoder) -> Result<Pending, CallError> {
         let permit = Arc::clone(&self.inner.in_flight).acquire_owned().await.expect("it is never closed");
         let (sender, response) = oneshot::channel();
-        self.enqueue(key, version, body, Some((sender, permit)))?;
+        self.enqueue(key, version, frame, Some((sender, permit)))?;
         Ok(Pending { response, peer: Arc::clone(&self.inner.peer) })
     }
 
     /// Queues a request that has no response: Produce with acks=0.
     pub fn send_one_way<R: Request>(&self, version: i16, request: &R) -> Result<(), CallError> {
-        self.enqueue(R::KEY, version, encode_body(version, request)?, None)
+        self.enqueue(R::KEY, version, self.encode(version, request)?, None)
+    }
+
+    fn encode<R: Request>(&self, version: i16, request: &R) -> Result<Encoder, EncodeError> {
+        let mut frame = self.start_request(R::KEY, version)?;
+        request.encode(&mut frame, version)?;
+        Ok(frame)
+    }
+
+    /// Encodes the header. `enqueue` sets its correlation id.
+    fn start_request(&self, key: ApiKey, version: i16) -> Result<Encoder, EncodeError> {
+        let client_id = self.inner.options.client_id.clone();
+        let mut frame = start_frame();
+        RequestHeader { key, version, correlation_id: 0, client_id }.encode(&mut frame)?;
+        Ok(frame)
     }
 
     fn enqueue(
         &self,
         key: ApiKey,
         version: i16,
-        body: Body,
+        mut frame: Encoder,
         waiting: Option<(oneshot::Sender<Result<Bytes, CallError>>, OwnedSemaphorePermit)>,
     ) -> Result<(), CallError> {
         let state = &self.inner.state;
@@ -244,19 +265,7 @@ impl Connection {
         }
         let correlation_id = queue.next_correlation_id;
         queue.next_correlation_id = correlation_id.wrapping_add(1);
-        let header =
-            RequestHeader { key, version, correlation_id, client_id: self.inner.options.client_id.clone() };
-        let mut out = Encoder::with_capacity(256);
-        out.i32(0); // The length, known at the end.
-        header.encode(&mut out)?;
-        let chunks = match &body.chunks[..] {
-            // This copies a small body, so that the request is a single buffer.
-            [protocol::Chunk::Bytes(only)] => {
-                out.shared(only);
-                out.into_chunks()
-            }
-            _ => out.into_chunks().into_iter().chain(body.chunks).collect(),
-        };
+        frame.set_i32(CORRELATION_ID_POSITION, correlation_id);
         let waiting = waiting.map(|(response, permit)| Waiting {
             correlation_id,
             key,
@@ -264,7 +273,7 @@ impl Connection {
             response,
             _permit: permit,
         });
-        let sent = queue.outgoing.send(Outgoing { frame: framed(chunks), waiting });
+        let sent = queue.outgoing.send(Outgoing { frame: framed(frame), waiting });
         sent.map_err(|_| closed_error(&state.peer, TASK_ENDED))
     }
 
@@ -415,12 +424,11 @@ async fn write_requests(
     incoming: &mut mpsc::UnboundedReceiver<Outgoing>,
 ) -> String {
     while let Some(first) = incoming.recv().await {
-        let mut chunks = VecDeque::new();
-        let mut next = Some(first);
-        while let Some(mut outgoing) = next {
-            chunks.append(&mut outgoing.frame.chunks);
-            waiting.lock().extend(outgoing.waiting);
-            next = incoming.try_recv().ok();
+        let mut chunks = first.frame.chunks;
+        waiting.lock().extend(first.waiting);
+        while let Ok(mut next) = incoming.try_recv() {
+            chunks.append(&mut next.frame.chunks);
+            waiting.lock().extend(next.waiting);
         }
         if let Err(error) = write.write_chunks(&mut chunks).await {
             return error.to_string();

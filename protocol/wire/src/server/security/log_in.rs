@@ -26,7 +26,7 @@ use super::token_keys::TokenKeys;
 use super::tokens::{self, TokenRules};
 use super::{Credentials, iam, plain, scram};
 use crate::BoxFuture;
-use crate::reply::{Addressed, Body, Encoded, framed};
+use crate::reply::{Addressed, Body, Encoded, framed, start_frame};
 use crate::server::security::handshake_error::HandshakeError;
 
 /// The number of random 64-bit words in a SCRAM nonce.
@@ -344,9 +344,9 @@ impl LogIn {
     fn take_bare_token(&mut self, host: &Host, frame: &Bytes) -> Gate {
         match self.exchange(host, frame) {
             Ok((token, _)) => {
-                let whole = [&[0; 4][..], &token].concat();
-                let response = framed(vec![protocol::Chunk::Bytes(whole.into())]);
-                Gate::Respond(ApiKey::SaslAuthenticate, 0, response)
+                let mut frame = start_frame();
+                frame.raw(&token);
+                Gate::Respond(ApiKey::SaslAuthenticate, 0, framed(frame))
             }
             Err((mechanism, refusal)) => {
                 let why = format!("{} authentication failed: {}", mechanism.name(), refusal.why);
