@@ -29,11 +29,11 @@ use wire::client::{ClientSecurity, TimeoutGrowth};
 
 use crate::group_coordinator::{GroupCoordinator, share_key};
 use crate::share_partitions::SharePartitions;
-use backlog::{Backlog, Reader};
+use backlog::{Backlog, GroupPosition};
 use counts::Counts;
 use pace::Pace;
 pub use progress::Verdict;
-use progress::{Progress, Sample};
+use progress::{ProgressHistory, Sample};
 pub use replicas::{high_watermarks, leader_offsets};
 use shares::ShareKeys;
 
@@ -45,7 +45,7 @@ const LOOKED_UP_FOR_MS: i64 = 300_000;
 pub struct PartitionLag {
     pub partition: TopicPartition,
     /// None if the start offset of a share group is unknown; `why_unknown` then has the reason.
-    reader: Option<Reader>,
+    reader: Option<GroupPosition>,
     why_unknown: &'static str,
     /// `weir.share.delivery.delay.ms`
     delay_ms: i64,
@@ -54,7 +54,7 @@ pub struct PartitionLag {
     pub offsets: Option<Offsets>,
     /// None if the log could not be read.
     backlog: Option<Backlog>,
-    pub progress: Progress,
+    pub progress: ProgressHistory,
     pub verdict: Verdict,
 }
 
@@ -62,7 +62,7 @@ impl PartitionLag {
     fn new(partition: TopicPartition, offset: i64) -> PartitionLag {
         PartitionLag {
             partition,
-            reader: Some(Reader { offset, ..Reader::default() }),
+            reader: Some(GroupPosition { offset, ..GroupPosition::default() }),
             ..PartitionLag::default()
         }
     }
@@ -172,7 +172,7 @@ pub struct Lags {
 /// What an earlier measurement found for a group and a partition.
 #[derive(Debug, Default)]
 struct Seen {
-    progress: Progress,
+    progress: ProgressHistory,
     /// A backlog that stays valid while its key stays the same.
     backlog: Option<(BacklogKey, Backlog)>,
 }

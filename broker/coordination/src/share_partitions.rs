@@ -33,7 +33,7 @@ use wire::client::ClientSecurity;
 
 use crate::share_state::StateClient;
 use dead_letters::DeadLetterWriter;
-pub use fetch::{Fetch, Source};
+pub use fetch::{ShareRead, ShareSource};
 use incidents::Incidents;
 pub use queue::PendingStateWrite;
 pub use queue::{Delivered, Queue};

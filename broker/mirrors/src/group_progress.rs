@@ -24,7 +24,7 @@ pub(super) type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
 pub(super) struct GroupOffsets(pub(super) Mutex<LastSyncs>);
 
 /// A group that waits for its offsets.
-pub(super) struct Arrival {
+pub(super) struct WaitingGroup {
     /// The progress of the copy of the group's partitions, and the time of its last change.
     pub(super) copied: i64,
     pub(super) since: Instant,
@@ -33,7 +33,7 @@ pub(super) struct Arrival {
 
 /// Groups that wait, by name.
 #[derive(Default)]
-pub(super) struct Arrivals(pub(super) Mutex<BTreeMap<Str, Arrival>>);
+pub(super) struct Arrivals(pub(super) Mutex<BTreeMap<Str, WaitingGroup>>);
 
 impl Arrivals {
     pub(super) fn forget(&self, group: &Str) {
@@ -46,7 +46,7 @@ impl Arrivals {
         // Clients that are still waiting retry soon.
         waiting.retain(|_, arrival| now - arrival.requested_at < bounds::MIRROR_GROUP_WAIT_MAX);
         let arrival =
-            waiting.entry(group.detached()).or_insert(Arrival { copied, since: now, requested_at: now });
+            waiting.entry(group.detached()).or_insert(WaitingGroup { copied, since: now, requested_at: now });
         if arrival.copied != copied {
             arrival.copied = copied;
             arrival.since = now;

@@ -15,7 +15,7 @@ use protocol::ids::PartitionId;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{InternalTopic, Str, bounds};
-use replica::replication::holds::{Delivered, SelectingDelivery};
+use replica::replication::holds::{DeliveryOffsets, SelectingDelivery};
 use replica::replication::local_logs::LocalLogs;
 use replica::replication::peers::Peers;
 use wire::client::ClientSecurity;
@@ -36,9 +36,9 @@ impl Query<'_> {
         Some(PartitionId { topic_id: self.topics.get(topic)?.0.id, partition })
     }
 
-    fn result(&self, offsets: impl Iterator<Item = (PartitionId, i64)>) -> (Str, Delivered) {
+    fn result(&self, offsets: impl Iterator<Item = (PartitionId, i64)>) -> (Str, DeliveryOffsets) {
         let offsets = offsets.filter(|(_, offset)| *offset >= 0).collect();
-        (self.delivery.name.clone(), Delivered { version: self.delivery.version(), offsets })
+        (self.delivery.name.clone(), DeliveryOffsets { version: self.delivery.version(), offsets })
     }
 }
 
@@ -102,7 +102,7 @@ fn by_coordinator<'a>(
     queries
 }
 
-async fn fetch_local(groups: &GroupCoordinator, query: &Query<'_>) -> Option<(Str, Delivered)> {
+async fn fetch_local(groups: &GroupCoordinator, query: &Query<'_>) -> Option<(Str, DeliveryOffsets)> {
     let mut partitions = Vec::new();
     for (name, (_, indexes)) in &query.topics {
         partitions.extend(indexes.iter().map(|index| (name.clone(), *index)));
@@ -134,7 +134,7 @@ fn requested_group(query: &Query<'_>) -> OffsetFetchRequestGroup {
     }
 }
 
-async fn fetch_remote(peers: &Peers, coordinator: i32, queries: &[Query<'_>]) -> Vec<(Str, Delivered)> {
+async fn fetch_remote(peers: &Peers, coordinator: i32, queries: &[Query<'_>]) -> Vec<(Str, DeliveryOffsets)> {
     let request =
         OffsetFetchRequest { groups: queries.iter().map(requested_group).collect(), ..Default::default() };
     let response = match peers.call(coordinator, &request).await {

@@ -75,7 +75,7 @@ pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
 pub use patches::PatchError;
 pub use read::{Fetched, LeaderError, ReadError, ReadRequest, Tier};
 pub use references::Holders;
-pub use relocation::{LogCopy, Relocated, RelocationError};
+pub use relocation::{FutureLog, Relocated, RelocationError};
 pub use role::{Registration, Role};
 pub use tiers::RemoteStatus;
 pub use traffic::RecentTraffic;

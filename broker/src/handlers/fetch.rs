@@ -30,7 +30,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str, Uuid, bounds};
 use replica::errors::Coded;
 use replica::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, TopicRef};
-use replica::partition::read_set::{Budget, Limits, Outcome, PartitionRead, ReadSet, Reader};
+use replica::partition::read_set::{Budget, Limits, PartitionRead, ReadOutcome, ReadSet, Reader};
 use replica::partition::waiters::Isolation;
 use replica::partition::{Fetched, LeaderError, Offsets, Partition, ReadError, ReadRequest, Tier};
 use wire::{Context, Operation, Reply, Resource};
@@ -133,7 +133,11 @@ impl Reader for Fetch {
     type Request = PartitionRequest;
     type Response = PartitionData;
 
-    async fn read(&self, wanted: &PartitionRead<PartitionRequest>, limits: Limits) -> Outcome<PartitionData> {
+    async fn read(
+        &self,
+        wanted: &PartitionRead<PartitionRequest>,
+        limits: Limits,
+    ) -> ReadOutcome<PartitionData> {
         let PartitionRead { request, partition } = wanted;
         let read = match partition {
             Ok(partition) => self.read_partition(partition, request, limits).await,
@@ -150,9 +154,15 @@ impl Reader for Fetch {
                     Tier::Remote => (bytes == 0, None),
                     Tier::Downloading(download) => (true, Some(download)),
                 };
-                Outcome { response, bytes, left_out_bytes, wait_from: may_wait.then_some(offsets), download }
+                ReadOutcome {
+                    response,
+                    bytes,
+                    left_out_bytes,
+                    wait_from: may_wait.then_some(offsets),
+                    download,
+                }
             }
-            Err(error) => Outcome {
+            Err(error) => ReadOutcome {
                 response: self.failed(request, partition, error),
                 bytes: 0,
                 left_out_bytes: 0,

@@ -9,7 +9,7 @@ mod steering;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordination::share_partitions::{Delivered, Fetch, ShareSession, Source};
+use coordination::share_partitions::{Delivered, ShareRead, ShareSession, ShareSource};
 use coordinator::share_partition::{Acknowledgement, Demand};
 use metrics::Held;
 use protocol::ids::PartitionId;
@@ -31,7 +31,7 @@ const REFUSED_PARTITIONS_MAX: usize = 1000;
 /// The partitions of the session.
 #[derive(Default)]
 struct Partitions {
-    sources: Vec<Source>,
+    sources: Vec<ShareSource>,
     refused: Vec<(PartitionId, Outcome)>,
 }
 
@@ -84,7 +84,7 @@ pub async fn handle(
         let clock = share.broker.host.clock();
         let session = &*share.session;
         let settings = &*share.settings;
-        Fetch { clock, session, settings, demand, budget, arrived, deadline }
+        ShareRead { clock, session, settings, demand, budget, arrived, deadline }
             .run(&mut partitions.sources)
             .await;
         response::build(&share, partitions, acknowledged)
@@ -145,7 +145,7 @@ fn resolve(share: &mut ShareRequest, request: &ShareFetchRequest) -> Partitions 
             partitions.refused.push((id, (error, None)));
         } else if request.max_records != 0 && request.max_bytes != 0 {
             match share.broker.share_partitions.find_or_load(&share.session.member.group_id, id) {
-                Ok(queue) => partitions.sources.push(Source {
+                Ok(queue) => partitions.sources.push(ShareSource {
                     queue,
                     is_new: !is_reported,
                     result: Ok(Delivered::default()),
@@ -157,7 +157,7 @@ fn resolve(share: &mut ShareRequest, request: &ShareFetchRequest) -> Partitions 
     if request.is_renew_ack { Partitions::default() } else { partitions }
 }
 
-fn budget(share: &ShareRequest, request: &ShareFetchRequest, sources: &[Source]) -> Budget {
+fn budget(share: &ShareRequest, request: &ShareFetchRequest, sources: &[ShareSource]) -> Budget {
     let topics = sources.iter().map(|source| &source.queue.partition.topic);
     let quota =
         consumer_quotas::bytes_max(&share.broker, &share.cx, &share.image, topics).unwrap_or(u64::MAX);

@@ -93,7 +93,7 @@ struct EntryState {
 struct Parcel {
     closes_at: Instant,
     /// The batches, by the brokers that need them.
-    sections: BTreeMap<Vec<i32>, Vec<Arc<Contents>>>,
+    sections: BTreeMap<Vec<i32>, Vec<Arc<BatchContents>>>,
     bytes: usize,
     memory_bytes: usize,
     saved_bytes: usize,
@@ -102,7 +102,7 @@ struct Parcel {
 }
 
 /// What a queue and a parcel share of a batch.
-struct Contents {
+struct BatchContents {
     queue: QueueKey,
     bytes: Bytes,
     batch: Batch,
@@ -194,7 +194,7 @@ impl Parcels {
         let bytes = batch.to_bytes();
         let batch = Batch::read(&bytes).expect("the batch is validated");
         let contents =
-            Arc::new(Contents { queue, bytes, batch, delivered: OnceLock::new(), _memory: memory });
+            Arc::new(BatchContents { queue, bytes, batch, delivered: OnceLock::new(), _memory: memory });
         let queued =
             Queued { contents: Arc::clone(&contents), conditions, transaction, producer, is_resent: false };
         let mut state = self.state.lock();
@@ -263,7 +263,7 @@ impl Parcels {
 
 impl EntryState {
     /// Adds a queued batch to the open parcel, unless it is direct. Returns whether `Parcels::run` has new work.
-    fn pack(&mut self, contents: Arc<Contents>, transport: Transport, now: Instant) -> bool {
+    fn pack(&mut self, contents: Arc<BatchContents>, transport: Transport, now: Instant) -> bool {
         let Transport::Bucket { receivers, saved_bytes, is_forced } = transport else {
             self.queues.release(&contents, None);
             return true;

@@ -14,7 +14,7 @@ use super::newest_entries::NewestEntries;
 
 /// Why a shard's log cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LoadError {
+pub(super) enum ShardLoadError {
     #[error(transparent)]
     Read(#[from] ReplayError),
     #[error("failed to decode a batch: {0}")]
@@ -23,13 +23,13 @@ pub(super) enum LoadError {
     Control(#[from] protocol::DecodeError),
 }
 
-impl LoadError {
+impl ShardLoadError {
     /// Whether the disk has failed.
     pub(super) fn is_failure(&self) -> bool {
         match self {
-            LoadError::Read(ReplayError::Io(error) | ReplayError::Read(storage::ReadError::Io(error))) => {
-                !host::is_transient(error) && storage::Damage::of(error).is_none()
-            }
+            ShardLoadError::Read(
+                ReplayError::Io(error) | ReplayError::Read(storage::ReadError::Io(error)),
+            ) => !host::is_transient(error) && storage::Damage::of(error).is_none(),
             _ => false,
         }
     }
@@ -41,7 +41,7 @@ pub(super) async fn replay_log(
     partition: &Arc<Partition>,
     machine: &mut impl Machine,
     buffer_bytes: u64,
-) -> Result<Offset, LoadError> {
+) -> Result<Offset, ShardLoadError> {
     let mut position = partition.offsets().log_start;
     let mut replay = Replay { machine, unread: NewestEntries::new(host) };
     loop {
@@ -69,7 +69,7 @@ struct Replay<'a, M> {
 }
 
 impl<M: Machine> Replay<'_, M> {
-    fn batch(&mut self, batch: &Batch) -> Result<(), LoadError> {
+    fn batch(&mut self, batch: &Batch) -> Result<(), ShardLoadError> {
         let header = &batch.header;
         if header.is_control() {
             return self.markers(batch);
@@ -94,7 +94,7 @@ impl<M: Machine> Replay<'_, M> {
     }
 
     /// Replays the transaction markers of a control batch.
-    fn markers(&mut self, batch: &Batch) -> Result<(), LoadError> {
+    fn markers(&mut self, batch: &Batch) -> Result<(), ShardLoadError> {
         self.read();
         for record in batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX)? {
             let kind = ControlRecord::read(&record?)?.map(|control| control.kind());

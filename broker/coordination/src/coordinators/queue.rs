@@ -67,20 +67,20 @@ struct QueuedWork<M: Machine> {
     last_ticket_id: u64,
 }
 
-pub(super) struct Queue<M: Machine> {
+pub(super) struct ShardQueue<M: Machine> {
     state: Mutex<QueuedWork<M>>,
     changed: Notify,
 }
 
-impl<M: Machine> Queue<M> {
-    pub(super) fn new() -> Queue<M> {
+impl<M: Machine> ShardQueue<M> {
+    pub(super) fn new() -> ShardQueue<M> {
         let state = QueuedWork {
             status: Status::Loading,
             operations: VecDeque::new(),
             callers: BTreeMap::new(),
             last_ticket_id: 0,
         };
-        Queue { state: Mutex::new(state), changed: Notify::new() }
+        ShardQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
     /// Issues a ticket and queues the operation. `operation` runs under the lock, so it must only build the value.

@@ -24,7 +24,7 @@ use storage::VerificationGuard;
 use wire::client::ClientSecurity;
 
 use super::confirm::confirm;
-use super::queue::{PendingResponse, Queue, Work};
+use super::queue::{PendingResponse, ShardQueue, Work};
 use super::task::ShardTask;
 use super::{Marker, locate};
 
@@ -84,7 +84,7 @@ pub(super) struct CoordinatorContext<K> {
 pub(super) struct Shard<K: Kind> {
     pub(super) partition: Arc<Partition>,
     pub(super) leader_epoch: i32,
-    pub(super) queue: Queue<K::Machine>,
+    pub(super) queue: ShardQueue<K::Machine>,
 }
 
 /// The shards of one internal topic on this broker.
@@ -260,7 +260,7 @@ impl<K: Kind> Coordinator<K> {
             }
             // The partition has no log if its log directory has failed. It then has no coordinator.
             let Some(partition) = self.logs.replicas.find(id) else { continue };
-            let shard = Arc::new(Shard { partition, leader_epoch, queue: Queue::new() });
+            let shard = Arc::new(Shard { partition, leader_epoch, queue: ShardQueue::new() });
             shards.insert(index, Arc::clone(&shard));
             ShardTask::spawn(shard, &self.context);
         }

@@ -31,7 +31,7 @@ const OWN_BATCH_COST_BYTES: usize = 16 * 1024;
 const BATCH_BYTES_MIN: usize = 1024;
 
 /// A state machine and its position in the log.
-struct Loaded<K: Kind> {
+struct LoadedMachine<K: Kind> {
     machine: K::Machine,
     /// One element for each call of the machine since the last append.
     round: Vec<Effects<Action<K>>>,
@@ -40,7 +40,7 @@ struct Loaded<K: Kind> {
     lifetime: watch::Sender<()>,
 }
 
-impl<K: Kind> Loaded<K> {
+impl<K: Kind> LoadedMachine<K> {
     /// Calls the machine and adds its effects to the round. Returns the size of their entries.
     fn call(&mut self, call: impl FnOnce(&mut K::Machine, &mut Effects<Action<K>>)) -> usize {
         let mut effects = Effects::default();
@@ -144,7 +144,7 @@ impl<K: Kind> ShardTask<K> {
     /// come between the check and the append, because this task writes the markers too.
     async fn perform_transactional(
         &self,
-        loaded: &mut Loaded<K>,
+        loaded: &mut LoadedMachine<K>,
         operation: Operation<K>,
         producer: Producer,
         guard: Option<VerificationGuard>,
@@ -162,7 +162,7 @@ impl<K: Kind> ShardTask<K> {
     /// Appends a marker, and applies it to the machine if the log accepts it.
     async fn write_marker(
         &self,
-        loaded: &mut Loaded<K>,
+        loaded: &mut LoadedMachine<K>,
         marker: Marker,
         ticket: Ticket<()>,
     ) -> Result<(), ErrorCode> {
@@ -194,7 +194,7 @@ impl<K: Kind> ShardTask<K> {
     /// Appends the entries of the round. Its responses and actions wait for their commit, but the next round does not.
     async fn finish_round(
         &self,
-        loaded: &mut Loaded<K>,
+        loaded: &mut LoadedMachine<K>,
         producer: Option<Producer>,
     ) -> Result<(), ErrorCode> {
         let mut round = std::mem::take(&mut loaded.round);
@@ -208,7 +208,7 @@ impl<K: Kind> ShardTask<K> {
     }
 
     /// Builds a state machine from the log.
-    async fn load(&self) -> Result<Loaded<K>, ErrorCode> {
+    async fn load(&self) -> Result<LoadedMachine<K>, ErrorCode> {
         let context = &self.context;
         let replica = &self.shard.partition;
         let partition = replica.id.partition;
@@ -227,7 +227,12 @@ impl<K: Kind> ShardTask<K> {
             logging::warn!(partition, %error, "{} skipped an unreadable record", K::NAME);
         }
         context.kind.report_load(partition, &machine, context.host.clock().now() - start);
-        Ok(Loaded { machine, round: Vec::new(), last_offset: end - 1, lifetime: watch::Sender::new(()) })
+        Ok(LoadedMachine {
+            machine,
+            round: Vec::new(),
+            last_offset: end - 1,
+            lifetime: watch::Sender::new(()),
+        })
     }
 
     /// Waits until an operation is queued, the deadline is due or the shard is closed, and then for the linger time.
@@ -351,7 +356,7 @@ impl<K: Kind> ShardTask<K> {
 
     /// Performs an action when the entries before it are committed, and queues its result. The wait has no time limit,
     /// because no client retries an action.
-    fn start_action(&self, loaded: &Loaded<K>, action: Action<K>) {
+    fn start_action(&self, loaded: &LoadedMachine<K>, action: Action<K>) {
         let shard = Arc::clone(&self.shard);
         let context = Arc::clone(&self.context);
         let commit = shard.partition.committed(loaded.last_offset, shard.leader_epoch);

@@ -9,7 +9,7 @@ use protocol::{Str, Uuid, bounds};
 use replica::partition::{Offsets, Partition, Rest, Survey};
 
 use super::GroupLag;
-use super::counts::Walk;
+use super::counts::PartialCount;
 use crate::share_partitions::ShareStatus;
 
 /// Beyond this many scans of 1 MiB, every offset of a backlog counts as a record.
@@ -20,7 +20,7 @@ const SCANS_MIN: usize = 256;
 
 /// The position of a group in a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Reader {
+pub(super) struct GroupPosition {
     /// The committed offset, or the start offset of a share group.
     pub(super) offset: i64,
     pub(super) share_group: Option<Str>,
@@ -54,7 +54,7 @@ impl Backlog {
     }
 }
 
-impl Reader {
+impl GroupPosition {
     /// The number of unfinished offsets. It is the lag if each of them has a record.
     pub(super) fn offsets_left(&self, offsets: &Offsets) -> i64 {
         let done = self.offset.saturating_add(self.finished.into()).max(offsets.log_start.0);
@@ -94,7 +94,7 @@ impl<'a> Lookups<'a> {
         &mut self,
         replica: &Arc<Partition>,
         offsets: &Offsets,
-        reader: &Reader,
+        reader: &GroupPosition,
     ) -> Option<Backlog> {
         let Some(group) = &reader.share_group else {
             // The broker does not know the isolation level, and no application needs aborted records.
@@ -171,12 +171,12 @@ impl<'a> Lookups<'a> {
         offsets: Range<i64>,
         survey: &Survey,
         skips_aborted: bool,
-    ) -> Walk {
+    ) -> PartialCount {
         let group_lag = self.group_lag;
         let key = (replica.id, skips_aborted);
         let clock = group_lag.logs.host.clock();
         let stable = replica.offsets().last_stable.0;
-        let mut walk = Walk::new(offsets);
+        let mut walk = PartialCount::new(offsets);
         loop {
             let began = clock.now();
             let next = walk.advance(group_lag.memory.lock().counts.of(key, survey.generation), began);

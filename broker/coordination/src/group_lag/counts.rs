@@ -54,7 +54,7 @@ impl Counts {
 
 /// A count in progress.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct PartialCount {
     /// The offsets that are not counted yet.
     pub(super) rest: Range<i64>,
     pub(super) records: i64,
@@ -66,9 +66,9 @@ pub(super) struct Walk {
     previous: Option<i64>,
 }
 
-impl Walk {
-    pub(super) fn new(offsets: Range<i64>) -> Walk {
-        Walk { empty_until: offsets.start, rest: offsets, records: 0, scans: 0, previous: None }
+impl PartialCount {
+    pub(super) fn new(offsets: Range<i64>) -> PartialCount {
+        PartialCount { empty_until: offsets.start, rest: offsets, records: 0, scans: 0, previous: None }
     }
 
     /// Adds the cached counts. Returns the offsets that must be scanned next, if any.
@@ -119,7 +119,7 @@ mod tests {
 
     /// Counts the even offsets from 100 on, with scans of ten offsets. Also returns the number of scans.
     fn count(spans: &mut Spans, offsets: Range<i64>) -> (i64, i64, usize) {
-        let (mut walk, mut scans, now) = (Walk::new(offsets), 0, Instant::default());
+        let (mut walk, mut scans, now) = (PartialCount::new(offsets), 0, Instant::default());
         while let Some(Range { start, end }) = walk.advance(spans, now) {
             let end = end.min(start + 10);
             let records = (start.max(100)..end).filter(|offset| offset % 2 == 0).count() as i64;

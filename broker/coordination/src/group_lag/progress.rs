@@ -84,7 +84,7 @@ pub(super) struct Sample {
 
 /// The history of a group on a partition, from earlier samples.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Progress {
+pub struct ProgressHistory {
     /// When the rates were last computed; 0 before the first sample.
     rated_ms: i64,
     committed_then: i64,
@@ -107,7 +107,7 @@ pub struct Progress {
     batch_ends_in_ms: Option<i64>,
 }
 
-impl Progress {
+impl ProgressHistory {
     pub(super) fn note(&mut self, sample: &Sample) {
         let Sample { now_ms, committed, end, lag, offsets_left, is_idle } = *sample;
         if self.rated_ms == 0 || committed != self.committed {
@@ -259,14 +259,14 @@ mod tests {
 
     const BEGIN_MS: i64 = 1_797_723_388_217;
 
-    fn note(progress: &mut Progress, now_ms: i64, committed: i64, end: i64) {
+    fn note(progress: &mut ProgressHistory, now_ms: i64, committed: i64, end: i64) {
         let lag = end.saturating_sub(committed).clamp(0, end);
         progress.note(&Sample { now_ms, committed, end: Some(end), lag, offsets_left: lag, is_idle: false });
     }
 
     #[test]
     fn extreme_committed_offsets_give_a_finite_rate() {
-        let mut progress = Progress::default();
+        let mut progress = ProgressHistory::default();
         for (step, committed) in (0..).zip([5, i64::MIN, i64::MAX, -2]) {
             let now_ms = BEGIN_MS + step * RATE_STEP_MS;
             note(&mut progress, now_ms, committed, 9);
@@ -283,7 +283,7 @@ mod tests {
         members: usize,
         expires_in_ms: Option<i64>,
     ) -> PartitionLag {
-        let mut progress = Progress::default();
+        let mut progress = ProgressHistory::default();
         let (mut committed, mut end, mut now_ms) = (1_000_000, 1_000_000 + behind, BEGIN_MS);
         for _ in 0..40 {
             (committed, end, now_ms) =
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn a_group_that_has_stopped_never_drains() {
-        let mut progress = Progress::default();
+        let mut progress = ProgressHistory::default();
         let (mut committed, mut now_ms) = (0, BEGIN_MS);
         for _ in 0..20 {
             (committed, now_ms) = (committed + 250, now_ms + 15_000);
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_record_that_comes_after_a_long_silence_is_no_sign_of_a_stopped_group() {
-        let mut progress = Progress::default();
+        let mut progress = ProgressHistory::default();
         (0..40).for_each(|check| note(&mut progress, BEGIN_MS + check * 15_000, 7, 7));
         note(&mut progress, BEGIN_MS + 600_000, 7, 8);
         assert_eq!(progress.stopped_for_ms, 15_000);

@@ -14,12 +14,12 @@ use protocol::{CollectMap, ErrorCode, Str, bounds};
 use replica::partition::{Offsets, Partition, Rest, Role, Unread};
 use wire::client::{Node, NodeOptions, Target};
 
-use super::backlog::{Backlog, Lookups, Reader};
+use super::backlog::{Backlog, GroupPosition, Lookups};
 use super::{GroupLag, GroupLags};
 
 /// By partition, the positions of all groups.
-type LagQuery = BTreeMap<TopicPartition, Vec<Reader>>;
-type LagResults = BTreeMap<TopicPartition, (Offsets, BTreeMap<Reader, Backlog>)>;
+type LagQuery = BTreeMap<TopicPartition, Vec<GroupPosition>>;
+type LagResults = BTreeMap<TopicPartition, (Offsets, BTreeMap<GroupPosition, Backlog>)>;
 
 fn local(group_lag: &GroupLag, image: &Image, partition: &TopicPartition) -> Option<Arc<Partition>> {
     let topic_id = image.topics.by_name(&partition.0)?.id;
@@ -123,7 +123,7 @@ impl Lookups<'_> {
         {
             let described =
                 requested.unread_readers.get(index).filter(|reader| !reader.share_group_id.is_empty());
-            let reader = Reader {
+            let reader = GroupPosition {
                 offset: *offset,
                 share_group: described.map(|reader| reader.share_group_id.clone()),
                 finished: described.map_or(0, |reader| reader.finished.max(0)),
@@ -233,7 +233,7 @@ async fn query_leader(group_lag: &GroupLag, image: &Image, leader: i32, query: &
 fn request(query: &LagQuery) -> ListOffsetsRequest {
     const LATEST: i64 = -1;
     let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    let described = |reader: &Reader| UnreadReader {
+    let described = |reader: &GroupPosition| UnreadReader {
         share_group_id: reader.share_group.clone().unwrap_or_default(),
         finished: reader.finished,
         ..Default::default()
@@ -270,13 +270,13 @@ fn offsets_of(response: &ListOffsetsPartitionResponse) -> Offsets {
 }
 
 fn backlogs_of(
-    readers: &[Reader],
+    readers: &[GroupPosition],
     response: &ListOffsetsPartitionResponse,
     now_ms: i64,
-) -> BTreeMap<Reader, Backlog> {
+) -> BTreeMap<GroupPosition, Backlog> {
     let offsets = offsets_of(response);
     let known = |ms: i64| (ms >= 0).then_some(ms);
-    let backlog = |(index, (reader, times)): (usize, (&Reader, &[i64]))| {
+    let backlog = |(index, (reader, times)): (usize, (&GroupPosition, &[i64]))| {
         // An earlier release reports only the times.
         let counted = response.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {
             record_count: if times[0] == Rest::NOTHING_FOR_MS { 0 } else { reader.offsets_left(&offsets) },
@@ -317,7 +317,7 @@ mod tests {
             unread_for_and_expires_in_ms: vec![5, i64::MAX],
             ..Default::default()
         };
-        let reader = Reader { offset: 7, ..Reader::default() };
+        let reader = GroupPosition { offset: 7, ..GroupPosition::default() };
         let backlog =
             backlogs_of(std::slice::from_ref(&reader), &response, 1000).remove(&reader).expect("it is told");
         let unread = Unread { offset: 7, since_ms: 995, expires_ms: Some(i64::MAX) };

@@ -6,7 +6,7 @@ use coordinator::TopicPartition;
 use coordinator::share_state::{ShareKey, ShareState};
 use protocol::{CollectMap, ErrorCode, Str, bounds};
 
-use super::backlog::Reader;
+use super::backlog::GroupPosition;
 use super::{GroupLag, GroupLags, Lags, PartitionLag, replicas};
 
 const STATE_IS_MISSING: &str = "its state in __share_group_state is lost; stop the members and set the start offsets \
@@ -22,9 +22,9 @@ pub(super) struct ShareKeys {
     pub(super) groups: Vec<usize>,
 }
 
-fn reader(group: &Str, state: &ShareState) -> Reader {
+fn reader(group: &Str, state: &ShareState) -> GroupPosition {
     let finished = state.delivery_complete_count.max(0);
-    Reader { offset: state.start_offset, share_group: Some(group.clone()), finished }
+    GroupPosition { offset: state.start_offset, share_group: Some(group.clone()), finished }
 }
 
 /// Adds the partitions, except those whose start offset the first fetch has yet to set.

@@ -13,14 +13,14 @@ use super::queue::Request;
 use super::{Delivered, Queue, ShareSession};
 
 /// One partition of a fetch, and its result.
-pub struct Source {
+pub struct ShareSource {
     pub queue: Arc<Queue>,
     /// No response in the session has reported the partition since it was added or failed.
     pub is_new: bool,
     pub result: Result<Delivered, ErrorCode>,
 }
 
-pub struct Fetch<'a> {
+pub struct ShareRead<'a> {
     pub clock: &'a Clock,
     pub session: &'a ShareSession,
     pub settings: &'a DeliverySettings,
@@ -30,9 +30,9 @@ pub struct Fetch<'a> {
     pub deadline: Instant,
 }
 
-impl Fetch<'_> {
+impl ShareRead<'_> {
     /// If the future is dropped, acquired records stay locked until their time-out or the end of the session.
-    pub async fn run(&self, sources: &mut [Source]) {
+    pub async fn run(&self, sources: &mut [ShareSource]) {
         if self.has_enough_bytes(sources).await && self.acquire(sources).await {
             return;
         }
@@ -71,13 +71,13 @@ impl Fetch<'_> {
     }
 
     /// Whether `min_bytes` are available. Also true after an error, which `acquire` then reports.
-    async fn has_enough_bytes(&self, sources: &[Source]) -> bool {
+    async fn has_enough_bytes(&self, sources: &[ShareSource]) -> bool {
         if self.budget.bytes_min <= 1 || open(sources).next().is_none() {
             return true;
         }
         let request = self.request();
         let mut bytes = 0;
-        for Source { queue, is_new, result } in sources {
+        for ShareSource { queue, is_new, result } in sources {
             if result.is_ok() && bytes < self.budget.bytes_min {
                 queue.request_lease(&request, *is_new);
                 bytes += queue.available_bytes(&request).await.unwrap_or(self.budget.bytes_min);
@@ -87,14 +87,14 @@ impl Fetch<'_> {
     }
 
     /// Tries each source once. Returns whether the response must be sent now.
-    async fn acquire(&self, sources: &mut [Source]) -> bool {
+    async fn acquire(&self, sources: &mut [ShareSource]) -> bool {
         let mut request = self.request();
         let mut has_lost_leadership = false;
         // Requesting all leases first lets their writes share requests.
         for source in open(sources) {
             source.queue.request_lease(&request, source.is_new);
         }
-        for Source { queue, is_new, result } in &mut *sources {
+        for ShareSource { queue, is_new, result } in &mut *sources {
             if result.is_err() {
                 continue;
             }
@@ -123,6 +123,6 @@ impl Fetch<'_> {
 }
 
 /// The sources that have not failed.
-fn open(sources: &[Source]) -> impl Iterator<Item = &Source> {
+fn open(sources: &[ShareSource]) -> impl Iterator<Item = &ShareSource> {
     sources.iter().filter(|source| source.result.is_ok())
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replica::partition::Partition;
-use replica::partition::comparison::{Counterpart, Finding, Report, Requested};
+use replica::partition::comparison::{Counterpart, Mismatch, Report, Requested};
 use replica::replication::local_logs::LocalLogs;
 use replica::replication::peers::Peers;
 use tokio::sync::watch;
@@ -119,7 +119,7 @@ pub(super) async fn compare(
     for omission in &report.omissions {
         logging::debug!( %topic, partition = index, omission, "left a replica out of a comparison");
     }
-    for Finding { offsets, state, object, detail } in partition.remember_findings(with, &report) {
+    for Mismatch { offsets, state, object, detail } in partition.remember_findings(with, &report) {
         logging::error!(
             %topic,
             partition = index,

@@ -21,7 +21,7 @@ use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
 use replica::disks::free_space::Writer;
 use replica::disks::log_dirs::{Dir, UnfinishedMove};
-use replica::partition::{LogCopy, Partition, Relocated, RelocationError};
+use replica::partition::{FutureLog, Partition, Relocated, RelocationError};
 use replica::replication::deleted_files;
 use replica::replication::local_logs::LocalLogs;
 use replica::replication::replication_quotas::Throttle;
@@ -261,8 +261,8 @@ async fn copy_most(
     context: &MoveContext<'_>,
     partition: &Arc<Partition>,
     to: &Arc<Dir>,
-    mut copy: LogCopy,
-) -> Result<ControlFlow<Outcome, LogCopy>, RelocationError> {
+    mut copy: FutureLog,
+) -> Result<ControlFlow<Outcome, FutureLog>, RelocationError> {
     let (clock, throttle) = (context.logs.host.clock(), context.throttle);
     let mut is_flushed = false;
     loop {

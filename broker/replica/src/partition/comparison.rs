@@ -15,7 +15,7 @@ use storage::{Gap, Log, Read, ReadLimits};
 use tokio::sync::watch;
 
 use self::sums::Aborts;
-pub use self::sums::{BatchSum, RecordKind, RecordSum, Sum, Summary};
+pub use self::sums::{BatchSum, RangeSummary, RecordKind, RecordSum, Sum};
 use super::{Partition, PatchError, Role};
 
 /// What a replica is compared with.
@@ -27,7 +27,7 @@ pub enum Counterpart {
 
 /// Offsets at which two copies were not the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct Mismatch {
     pub offsets: Range<i64>,
     /// One of the states in `protocol::stored_batches`.
     pub state: &'static str,
@@ -39,7 +39,7 @@ pub struct Finding {
 /// The result of one comparison.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    pub findings: Vec<Finding>,
+    pub findings: Vec<Mismatch>,
     /// The other replicas that were not compared completely, with the reasons.
     pub omissions: Vec<String>,
     /// Why the comparison has stopped early.
@@ -58,7 +58,7 @@ pub struct Requested {
 #[derive(Debug, Default)]
 pub struct Compared {
     /// The findings that are not repaired.
-    pub open: Vec<Finding>,
+    pub open: Vec<Mismatch>,
     pub requested: Option<Requested>,
 }
 
@@ -85,12 +85,12 @@ impl Partition {
     }
 
     /// Remembers the findings that are not repaired, and returns the new ones among them.
-    pub fn remember_findings(&self, with: Counterpart, report: &Report) -> Vec<Finding> {
+    pub fn remember_findings(&self, with: Counterpart, report: &Report) -> Vec<Mismatch> {
         // Damage of the local log has its own metric and log line.
-        let is_open = |found: &&Finding| {
+        let is_open = |found: &&Mismatch| {
             found.state != REPAIRED && (found.state != DAMAGED || with == Counterpart::Bucket)
         };
-        let open: Vec<Finding> = report.findings.iter().filter(is_open).cloned().collect();
+        let open: Vec<Mismatch> = report.findings.iter().filter(is_open).cloned().collect();
         self.compared(with, |compared| {
             let new = open.iter().filter(|finding| !compared.open.contains(finding)).cloned().collect();
             // An incomplete comparison does not show that an earlier difference is gone.
@@ -107,17 +107,17 @@ impl Partition {
         self: &Arc<Self>,
         offsets: Range<i64>,
         bytes_max: u64,
-    ) -> io::Result<Summary<BatchSum>> {
+    ) -> io::Result<RangeSummary<BatchSum>> {
         let offsets = self.comparable(offsets);
         if offsets.is_empty() {
-            return Ok(Summary::empty(offsets.start..offsets.start));
+            return Ok(RangeSummary::empty(offsets.start..offsets.start));
         }
         let partition = Arc::clone(self);
         let wanted = offsets.clone();
         let scan = move |fs: &Fs| {
             let located = locate(fs, &mut partition.log(), wanted.start, bytes_max);
             let (region, aborts) = located?;
-            Summary::of_headers(&region, wanted, &aborts)
+            RangeSummary::of_headers(&region, wanted, &aborts)
         };
         if let Some(summary) = self.disk().read_slow(scan).await.map_err(io::Error::other)? {
             return Ok(summary);
@@ -125,23 +125,26 @@ impl Partition {
         // This read finds the damage, reports it and skips it.
         let range = self.copy_intact(offsets.clone()).await?;
         let aborts = Aborts::new(&range.aborted);
-        let mut summary = Summary::within(&range, &offsets);
+        let mut summary = RangeSummary::within(&range, &offsets);
         let headers = batches(range.batches).map_while(Result::ok).map(|batch| batch.header);
         summary.entries.extend(headers.filter_map(|header| BatchSum::of(&header, &aborts)));
         Ok(summary)
     }
 
     /// Summarizes the first intact local records among the offsets, up to the last stable offset.
-    pub async fn summarize_records(self: &Arc<Self>, offsets: Range<i64>) -> io::Result<Summary<RecordSum>> {
+    pub async fn summarize_records(
+        self: &Arc<Self>,
+        offsets: Range<i64>,
+    ) -> io::Result<RangeSummary<RecordSum>> {
         let offsets = self.comparable(offsets);
         if offsets.is_empty() {
-            return Ok(Summary::empty(offsets.start..offsets.start));
+            return Ok(RangeSummary::empty(offsets.start..offsets.start));
         }
         let partition = Arc::clone(self);
         let range = self.copy_intact(offsets.clone()).await?;
         let summarize = move |_: &Fs| {
             partition.log().release_closed_segment(Offset(offsets.start));
-            Summary::of_records(range, &offsets)
+            RangeSummary::of_records(range, &offsets)
         };
         self.disk().read_slow(summarize).await.map_err(io::Error::other)
     }

@@ -49,7 +49,7 @@ pub struct Limits {
 
 /// The result of one read.
 #[derive(Debug)]
-pub struct Outcome<T> {
+pub struct ReadOutcome<T> {
     pub response: T,
     /// The size of the records in the response.
     pub bytes: u64,
@@ -72,7 +72,7 @@ pub trait Reader {
         &self,
         wanted: &PartitionRead<Self::Request>,
         limits: Limits,
-    ) -> impl Future<Output = Outcome<Self::Response>> + Send;
+    ) -> impl Future<Output = ReadOutcome<Self::Response>> + Send;
 
     /// The idle partitions that have changed. They are no longer idle.
     fn take_changed(&self) -> Vec<PartitionRead<Self::Request>>;
@@ -84,7 +84,7 @@ pub struct ReadSet<R: Reader> {
     budget: Budget,
     reads: Vec<PartitionRead<R::Request>>,
     /// In the order of `reads`.
-    outcomes: Vec<Outcome<R::Response>>,
+    outcomes: Vec<ReadOutcome<R::Response>>,
     bytes: u64,
     left_out_bytes: u64,
     /// The waiter of the idle partitions, if there are any.

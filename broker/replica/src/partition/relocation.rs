@@ -49,7 +49,7 @@ pub enum RelocationError {
 
 /// An incomplete copy in another log directory. Only the task that moves the log uses it.
 #[derive(Debug)]
-pub struct LogCopy {
+pub struct FutureLog {
     log: Log,
     to: Arc<Dir>,
     settings: Arc<TopicSettings>,
@@ -75,16 +75,16 @@ pub enum Relocated {
     /// The log has moved. The caller must remove this old directory.
     Done(PathBuf),
     /// More is missing than may be copied while the log is locked.
-    Behind(Box<LogCopy>),
+    Behind(Box<FutureLog>),
 }
 
-impl LogCopy {
+impl FutureLog {
     pub fn dir(&self) -> &Path {
         self.log.dir()
     }
 
     /// Flushes the copy, so that little remains to be synced while the log is locked.
-    pub async fn flush(mut self) -> Result<LogCopy, RelocationError> {
+    pub async fn flush(mut self) -> Result<FutureLog, RelocationError> {
         let disk = self.to.disk.clone();
         let flushed = disk.run_in_background(move |fs| {
             self.log.flush(fs).map_err(RelocationError::Target)?;
@@ -175,7 +175,7 @@ impl Partition {
         settings: Arc<TopicSettings>,
         unique: Uuid,
         now_ms: i64,
-    ) -> Result<LogCopy, RelocationError> {
+    ) -> Result<FutureLog, RelocationError> {
         let files = LogFiles {
             dir: to.files.future_dir(&self.topic, self.id.partition, unique),
             topic_id: Some(self.id.topic_id),
@@ -191,7 +191,7 @@ impl Partition {
         let begun = disk.run_slow(move |fs| {
             let log = Log::open(fs, &files, &settings.log, now_ms).map_err(target)?;
             MoveMark::Copying.write(fs, &files.dir).map_err(RelocationError::Target)?;
-            Ok(LogCopy { log, to, settings })
+            Ok(FutureLog { log, to, settings })
         });
         begun.await?
     }
@@ -201,9 +201,9 @@ impl Partition {
     /// The records are located by a short disk job. They are read and written outside the queues of both directories.
     pub async fn advance_copy(
         self: &Arc<Self>,
-        copy: LogCopy,
+        copy: FutureLog,
         now_ms: i64,
-    ) -> Result<(LogCopy, u64), RelocationError> {
+    ) -> Result<(FutureLog, u64), RelocationError> {
         let to = copy.to.disk.clone();
         let (mut copy, missing) = self.find_missing(copy).await?;
         let taken = to.run_in_background(move |fs| {
@@ -222,8 +222,8 @@ impl Partition {
     /// The next difference between the log and its copy. Fails at damage that is not repaired soon.
     async fn find_missing(
         self: &Arc<Self>,
-        mut copy: LogCopy,
-    ) -> Result<(LogCopy, Missing), RelocationError> {
+        mut copy: FutureLog,
+    ) -> Result<(FutureLog, Missing), RelocationError> {
         loop {
             let partition = Arc::clone(self);
             let find = move |fs: &Fs| {
@@ -251,7 +251,7 @@ impl Partition {
     /// `checkpointed_start` is the log start offset in the checkpoint of the target directory.
     pub async fn relocate(
         self: &Arc<Self>,
-        copy: LogCopy,
+        copy: FutureLog,
         from: Arc<Dir>,
         checkpointed_start: Offset,
         unique: Uuid,
@@ -267,7 +267,7 @@ impl Partition {
     fn replace_log(
         &self,
         fs: &Fs,
-        mut copy: LogCopy,
+        mut copy: FutureLog,
         from: &Dir,
         checkpointed_start: Offset,
         unique: Uuid,
@@ -328,7 +328,7 @@ impl Partition {
     fn settle(
         &self,
         fs: &Fs,
-        mut copy: LogCopy,
+        mut copy: FutureLog,
         log: &Log,
         unique: Uuid,
         now_ms: i64,

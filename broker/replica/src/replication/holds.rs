@@ -21,7 +21,7 @@ use protocol::{CollectMap, Str};
 const ACL_WAIT_MS: u64 = 24 * 3_600_000;
 
 /// The committed offsets of a delivery.
-pub struct Delivered {
+pub struct DeliveryOffsets {
     pub version: u64,
     pub offsets: BTreeMap<PartitionId, i64>,
 }
@@ -42,7 +42,7 @@ struct HoldState {
     /// By topic. Those with a pattern have the empty name.
     readers: BTreeMap<Str, Vec<Arc<SelectingDelivery>>>,
     /// By the name of the delivery.
-    delivered: BTreeMap<Str, Delivered>,
+    delivered: BTreeMap<Str, DeliveryOffsets>,
 }
 
 /// Whether the owner's permissions let a delivery keep the records of a topic.
@@ -94,7 +94,7 @@ impl Holds {
     }
 
     /// Earlier offsets of other deliveries stay valid, so a failed request does not end retention.
-    pub fn update(&self, image: &Image, fetched: impl IntoIterator<Item = (Str, Delivered)>) {
+    pub fn update(&self, image: &Image, fetched: impl IntoIterator<Item = (Str, DeliveryOffsets)>) {
         let mut state = self.state(image);
         state.delivered.extend(fetched);
         state.delivered.retain(|name, _| Delivery::named(image, name).is_some());
@@ -145,8 +145,8 @@ mod tests {
         image.with(&values.iter().map(record).collect::<Vec<_>>())
     }
 
-    fn delivered(name: &str, version: u64, offset: i64) -> [(Str, Delivered); 1] {
-        [(name.into(), Delivered { version, offsets: [(FIRST, offset)].into() })]
+    fn delivered(name: &str, version: u64, offset: i64) -> [(Str, DeliveryOffsets); 1] {
+        [(name.into(), DeliveryOffsets { version, offsets: [(FIRST, offset)].into() })]
     }
 
     fn first(holds: &Holds, image: &Image, topic_id: u128, partition: i32) -> Option<i64> {

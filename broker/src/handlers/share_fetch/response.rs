@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordination::share_partitions::{Delivered, Source};
+use coordination::share_partitions::{Delivered, ShareSource};
 use coordinator::share_partition::Acquired;
 use protocol::ids::PartitionId;
 use protocol::messages::ShareFetchResponse;
@@ -24,7 +24,7 @@ pub(super) fn build(
     let throttle_time_ms = charge(share, &sources).as_millis() as i32;
     let mut partitions = BTreeMap::new();
     let mut leaders = Leaders::new();
-    for Source { queue, is_new, result } in sources {
+    for ShareSource { queue, is_new, result } in sources {
         let id = queue.partition.id;
         match result {
             Ok(Delivered { acquired, records }) if is_new || !acquired.is_empty() => {
@@ -85,8 +85,8 @@ fn acquired_records(Acquired { offsets, delivery_count }: &Acquired) -> Acquired
 
 /// Records the response in the metrics and the quotas, and returns the throttle time. A throttled member still gets
 /// its records, because they are locked and their delivery counts.
-fn charge(share: &ShareRequest, sources: &[Source]) -> Duration {
-    let bytes = |source: &Source| source.result.as_ref().map_or(0, |delivered| delivered.records.len());
+fn charge(share: &ShareRequest, sources: &[ShareSource]) -> Duration {
+    let bytes = |source: &ShareSource| source.result.as_ref().map_or(0, |delivered| delivered.records.len());
     for source in sources {
         let metrics = &source.queue.partition.metrics;
         metrics.share_fetches.inc();

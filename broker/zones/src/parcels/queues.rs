@@ -18,8 +18,8 @@ use settings::broken::Broken;
 use tokio::sync::oneshot;
 use wire::Context;
 
+use super::BatchContents;
 use super::Carried;
-use super::Contents;
 
 /// A run and a call get no further batches when they have this size.
 pub(super) const CALL_BYTES: usize = 2 << 20;
@@ -88,7 +88,7 @@ impl Producer {
 }
 
 pub(super) struct Queued {
-    pub(super) contents: Arc<Contents>,
+    pub(super) contents: Arc<BatchContents>,
     pub(super) conditions: CarriedBatch,
     pub(super) transaction: Option<Transaction>,
     pub(super) producer: Producer,
@@ -206,7 +206,7 @@ impl Queues {
     }
 
     /// Lets a batch be appended after the earlier ones of its queue.
-    pub(super) fn release(&mut self, contents: &Contents, carried: Option<Carried>) {
+    pub(super) fn release(&mut self, contents: &BatchContents, carried: Option<Carried>) {
         assert!(contents.delivered.set(carried).is_ok(), "a batch is delivered once");
         self.changed.insert(contents.queue.clone());
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
 use protocol::stored_batches::{DIGEST, LIST_RECORDS};
 use replica::partition::Partition;
-use replica::partition::comparison::{Counterpart, Finding, Sum, Summary};
+use replica::partition::comparison::{Counterpart, Mismatch, RangeSummary, Sum};
 
 use crate::maintenance::comparison::{self, DIGEST_BYTES_MAX};
 
@@ -30,7 +30,7 @@ pub(super) async fn compare(
     if let Some(failure) = &report.failure {
         return Err((protocol::ErrorCode::KafkaStorageError, failure.clone()));
     }
-    let range = |finding: &Finding| DamagedRange {
+    let range = |finding: &Mismatch| DamagedRange {
         detail: finding.detail.clone().into(),
         ..super::damaged_range(&finding.offsets, &finding.object, finding.state)
     };
@@ -56,7 +56,7 @@ pub(super) async fn summarize(
     Ok(PartitionResponse { was_compacted: partition.checkpoint().cleaned_to > 0, ..response })
 }
 
-fn response_with<T>(summary: &Summary<T>, encode: fn(&[T]) -> Bytes) -> PartitionResponse {
+fn response_with<T>(summary: &RangeSummary<T>, encode: fn(&[T]) -> Bytes) -> PartitionResponse {
     PartitionResponse {
         from_offset: summary.offsets.start,
         to_offset: summary.offsets.end,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use protocol::batch::batches;
 use protocol::stored_batches::{DAMAGED, DIFFERENT, REPAIRED};
 use replica::partition::Role;
-use replica::partition::comparison::Finding;
+use replica::partition::comparison::Mismatch;
 use tiered::{Flaw, FlawKind, Manifest, RemoteError, RemoteLog, RemoteSegment};
 
 use super::{Comparison, Purpose, Stop};
@@ -21,7 +21,7 @@ pub(super) const REPLACE_WAIT: Duration = Duration::from_secs(5);
 pub(super) const REPLACE_BYTES_PER_MS: u64 = 16 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) fn finding(flaw: &Flaw, is_repaired: bool) -> Finding {
+pub(super) fn finding(flaw: &Flaw, is_repaired: bool) -> Mismatch {
     let (state, detail) = match flaw.kind {
         FlawKind::Records | FlawKind::Index => (DAMAGED, "the object in the bucket is damaged or missing"),
         FlawKind::Lacks => (DAMAGED, "the object in the bucket lacks these records"),
@@ -29,7 +29,7 @@ pub(super) fn finding(flaw: &Flaw, is_repaired: bool) -> Finding {
         FlawKind::Differs => (DIFFERENT, "the object in the bucket has other records"),
     };
     let state = if is_repaired { REPAIRED } else { state };
-    Finding { offsets: flaw.span(), state, object: flaw.key.clone(), detail: detail.to_owned() }
+    Mismatch { offsets: flaw.span(), state, object: flaw.key.clone(), detail: detail.to_owned() }
 }
 
 /// The segments that the manifest lists now in place of an earlier one. That is the same one unless it was replaced.
@@ -53,7 +53,7 @@ impl Comparison<'_> {
         let Some(manifest) = self.load_manifest(&remote, &remote_only).await? else {
             let detail = "the bucket has no manifest of the partition; restore its objects, or give up these offsets with \
                           `weir topic delete-records`".to_owned();
-            let missing = Finding { offsets: remote_only, state: DAMAGED, object: String::new(), detail };
+            let missing = Mismatch { offsets: remote_only, state: DAMAGED, object: String::new(), detail };
             self.report.findings.extend(Some(missing).filter(|missing| !missing.offsets.is_empty()));
             return Ok(());
         };
@@ -134,7 +134,7 @@ impl Comparison<'_> {
             {
                 let detail = "the manifest in the bucket was damaged, missing or out of date".to_owned();
                 let offsets = manifest.start()..manifest.end();
-                self.report.findings.push(Finding {
+                self.report.findings.push(Mismatch {
                     offsets,
                     state: REPAIRED,
                     object: String::new(),
@@ -199,7 +199,7 @@ impl Comparison<'_> {
             (self.partition.local_start().0, self.partition.compared(self.with, |known| known.open.clone()));
         let (mut selected, mut others): (Vec<_>, Vec<_>) = all.iter().partition(|segment| {
             let has_finding =
-                |found: &Finding| (segment.base_offset..segment.end_offset).contains(&found.offsets.start);
+                |found: &Mismatch| (segment.base_offset..segment.end_offset).contains(&found.offsets.start);
             segment.end_offset > local_start || open.iter().any(has_finding)
         });
         let first = self.logs.host.entropy().u64() as usize % others.len().max(1);

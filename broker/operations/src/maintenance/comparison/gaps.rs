@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use protocol::stored_batches::{DAMAGED, REPAIRED};
-use replica::partition::comparison::Finding;
+use replica::partition::comparison::Mismatch;
 use replica::partition::{CHECK_STEP_BYTES, PatchError};
 use storage::{CheckPoint, Depth};
 
@@ -12,8 +12,8 @@ use super::{Comparison, Stop};
 
 const REPAIR_WAIT: Duration = Duration::from_secs(120);
 
-pub(super) fn finding(offsets: Range<i64>, state: &'static str, detail: String) -> Finding {
-    Finding { offsets, state, object: String::new(), detail }
+pub(super) fn finding(offsets: Range<i64>, state: &'static str, detail: String) -> Mismatch {
+    Mismatch { offsets, state, object: String::new(), detail }
 }
 
 pub(super) fn overlap(one: &Range<i64>, other: &Range<i64>) -> bool {

@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use protocol::stored_batches::{DIFFERENT, MISSING, REPAIRED};
-use replica::partition::comparison::Finding;
+use replica::partition::comparison::Mismatch;
 
 use super::gaps::{finding, overlap};
 use super::keys::{Lacked, LackedKeys};
@@ -29,7 +29,7 @@ struct Outcome {
     lacked: Vec<(Range<i64>, String)>,
     /// The right and the own offset of a record.
     moved: Option<(i64, i64)>,
-    differences: Vec<Finding>,
+    differences: Vec<Mismatch>,
     omissions: Vec<String>,
 }
 

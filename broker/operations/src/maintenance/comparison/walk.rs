@@ -15,7 +15,7 @@ use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::stored_batches::{DIGEST, LIST_BATCHES, LIST_RECORDS};
-use replica::partition::comparison::{BatchSum, RecordKind, RecordSum, Sum, Summary};
+use replica::partition::comparison::{BatchSum, RangeSummary, RecordKind, RecordSum, Sum};
 
 use super::keys::LackedKeys;
 use super::moves::{self, Moves};
@@ -122,7 +122,12 @@ impl Other {
         }
     }
 
-    fn compare_all(&mut self, own: &Summary<RecordSum>, others: &[RecordSum], keys: &mut Option<LackedKeys>) {
+    fn compare_all(
+        &mut self,
+        own: &RangeSummary<RecordSum>,
+        others: &[RecordSum],
+        keys: &mut Option<LackedKeys>,
+    ) {
         let moves = if keys.is_some() { moves::find(&own.entries, others) } else { Moves::new() };
         for record in others {
             match moves.contains_key(&record.offset) {
@@ -221,7 +226,7 @@ impl Comparison<'_> {
     async fn compare_digests(
         &mut self,
         other: &mut Other,
-        own: &Summary<BatchSum>,
+        own: &RangeSummary<BatchSum>,
         keys: &mut Option<LackedKeys>,
     ) -> Result<(), Interruption> {
         let Range { start: mut from, end } = own.offsets;
@@ -271,7 +276,7 @@ impl Comparison<'_> {
             if offsets.end <= from {
                 return Err(Interruption::Other("its log was truncated".to_owned()));
             }
-            let records = Summary { offsets, entries: RecordSum::decode(&listed), read_bytes: 0 };
+            let records = RangeSummary { offsets, entries: RecordSum::decode(&listed), read_bytes: 0 };
             from = records.offsets.start;
             while from < records.offsets.end {
                 let own = self.partition.summarize_records(from..records.offsets.end).await?;

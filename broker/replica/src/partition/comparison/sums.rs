@@ -31,7 +31,7 @@ const HEADERS_MAX: usize = 1024;
 /// All that one copy has in a range of offsets. The range begins after the requested offset if the records there are
 /// deleted or damaged. It ends at the requested offset if the copy has no more committed records.
 #[derive(Clone, Debug)]
-pub struct Summary<T> {
+pub struct RangeSummary<T> {
     pub offsets: Range<i64>,
     pub entries: Vec<T>,
     pub read_bytes: u64,
@@ -214,15 +214,15 @@ impl Sum for RecordSum {
     }
 }
 
-impl<T: Sum> Summary<T> {
-    pub(super) fn empty(offsets: Range<i64>) -> Summary<T> {
-        Summary { offsets, entries: Vec::new(), read_bytes: 0 }
+impl<T: Sum> RangeSummary<T> {
+    pub(super) fn empty(offsets: Range<i64>) -> RangeSummary<T> {
+        RangeSummary { offsets, entries: Vec::new(), read_bytes: 0 }
     }
 
     /// Covers the wanted offsets of an intact range, and has no entries yet.
-    pub(super) fn within(range: &IntactRange, wanted: &Range<i64>) -> Summary<T> {
+    pub(super) fn within(range: &IntactRange, wanted: &Range<i64>) -> RangeSummary<T> {
         let offsets = range.offsets.start.min(wanted.end)..range.offsets.end.min(wanted.end);
-        Summary { read_bytes: range.batches.len() as u64, ..Summary::empty(offsets) }
+        RangeSummary { read_bytes: range.batches.len() as u64, ..RangeSummary::empty(offsets) }
     }
 
     /// The entries that overlap the offsets.
@@ -235,10 +235,10 @@ impl<T: Sum> Summary<T> {
     }
 }
 
-impl Summary<BatchSum> {
+impl RangeSummary<BatchSum> {
     /// Follows the headers of a region while they are plausible. None if even the first is not.
     pub(super) fn of_headers(region: &FileRegion, wanted: Range<i64>, aborts: &Aborts) -> Option<Self> {
-        let mut summary = Summary::empty(wanted.start..wanted.start);
+        let mut summary = RangeSummary::empty(wanted.start..wanted.start);
         let mut position = region.position;
         let end = region.position + region.length;
         let mut window = Vec::new();
@@ -271,10 +271,10 @@ impl Summary<BatchSum> {
     }
 }
 
-impl Summary<RecordSum> {
+impl RangeSummary<RecordSum> {
     pub(super) fn of_records(range: IntactRange, wanted: &Range<i64>) -> Self {
         let aborts = Aborts::new(&range.aborted);
-        let mut summary = Summary::within(&range, wanted);
+        let mut summary = RangeSummary::within(&range, wanted);
         for batch in batches(range.batches).map_while(Result::ok) {
             if batch.header.base_offset.0 < summary.offsets.end {
                 summary.add(&batch, aborts.contain(&batch.header));
