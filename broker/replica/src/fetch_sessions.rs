@@ -242,7 +242,8 @@ impl FetchSessions {
     /// Starts the fetch of a follower, which always has a session. The errors are those of `begin`.
     pub fn begin_for_follower(&self, request: &SessionRequest) -> Result<FollowerSession, ErrorCode> {
         if let Some(session) = self.advance(request)? {
-            return Ok(FollowerSession { id: request.session_id, session, epoch: next_epoch(request.epoch) });
+            let epoch = next_epoch(request.epoch);
+            return Ok(FollowerSession { id: request.session_id, wants_slot: false, session, epoch });
         }
         let mut session = Session::new(self.host.map(), request.uses_topic_ids);
         for requested in &request.requested {
@@ -250,8 +251,7 @@ impl FetchSessions {
         }
         let epoch = session.epoch;
         let session = Arc::new(Mutex::new(session));
-        let id = if request.epoch == INITIAL_EPOCH { self.insert(&session, true) } else { 0 };
-        Ok(FollowerSession { id, session, epoch })
+        Ok(FollowerSession { id: 0, wants_slot: request.epoch == INITIAL_EPOCH, session, epoch })
     }
 
     /// Applies a request to the session that it names. None if that ends: at a full fetch, or without partitions.

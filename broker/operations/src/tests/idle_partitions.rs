@@ -189,6 +189,28 @@ fn records_of_idle_partitions_end_the_wait_when_they_reach_min_bytes() {
 }
 
 #[test]
+fn a_fetch_that_waits_for_more_bytes_reads_a_partition_only_when_it_changes() {
+    for replica_id in CLIENTS {
+        with_broker(&[], async move |rig: Rig| {
+            let id = create_topic(&rig, replica_id).await;
+            let mut session = Session::open(&rig, replica_id).await;
+            session.request.max_wait_ms = 60_000;
+            session.request.min_bytes = PARTITIONS * batch(&["x"]).to_bytes().len() as i32;
+            let before = reads(&rig, id);
+            let produce = async {
+                for partition in 0..PARTITIONS {
+                    rig.host.clock().sleep(Duration::from_millis(10)).await;
+                    rig.put("t", partition).await;
+                }
+            };
+            let (responses, ()) = tokio::join!(session.fetch(&[]), produce);
+            assert_eq!(responses.len(), PARTITIONS as usize);
+            assert_eq!(reads(&rig, id) - before, PARTITIONS as u64, "{replica_id}");
+        });
+    }
+}
+
+#[test]
 fn a_new_log_start_of_an_idle_partition_is_in_the_next_response() {
     with_broker(&[], async |rig: Rig| {
         rig.topic_of("t", PARTITIONS).await;

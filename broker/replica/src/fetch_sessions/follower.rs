@@ -3,11 +3,10 @@
 //!
 //! ```text
 //!   due --> the handler reads --> enough? yes: finish
-//!    ^                                    no:  park, and wait until `woken`
-//!    '------------------------------------------'
+//!                 ^                       no:  park, and wait
+//!                 '--------- replace_changed ---------'
 //! ```
-//! **Invariant:** an idle partition has nothing that the follower lacks. So the reads of one round are the whole
-//! response, and a fetch that is dropped loses nothing.
+//! **Invariant:** an idle partition has nothing that the follower lacks. So a fetch that is dropped loses nothing.
 
 use std::sync::{Arc, MutexGuard, Weak};
 use std::task::Poll;
@@ -17,7 +16,7 @@ use protocol::ErrorCode;
 use tokio::sync::oneshot;
 
 use super::session::{CachedPartition, Session};
-use super::{PartitionRequest, SentRecords};
+use super::{FetchSessions, PartitionRequest, SentRecords};
 use crate::partition::waiters::{Isolation, Parked, Wake};
 use crate::partition::{Fetched, Partition};
 
@@ -36,10 +35,11 @@ pub type Resolved = (Arc<Partition>, Eligibility);
 /// Weak, because an abandoned session must not keep the files of a deleted partition open.
 pub(super) type Remembered = (Weak<Partition>, Eligibility);
 
-/// One partition in one round of a fetch.
+/// One partition of a fetch, and its latest result.
 #[derive(Debug)]
 pub struct FollowerRead {
     place: u64,
+    is_parked: bool,
     pub request: PartitionRequest,
     /// The handler also stores the error of the read here.
     pub replica: Result<Resolved, ErrorCode>,
@@ -88,8 +88,11 @@ impl FollowerRead {
 /// A session, as one fetch of a follower uses it. Only the newest fetch of a session can read or change it.
 #[derive(Debug)]
 pub struct FollowerSession {
-    /// 0 if the cache has no slot. The session then ends with this fetch.
+    /// 0 in a full fetch.
     pub id: i32,
+    /// The session gets a slot in the cache when its first response is complete. A follower that gives the fetch up
+    /// never learns the id, and could not close it.
+    pub(super) wants_slot: bool,
     pub(super) session: Arc<Mutex<Session>>,
     /// The epoch that the session has while this fetch is the newest.
     pub(super) epoch: i32,
@@ -116,33 +119,57 @@ impl FollowerSession {
         let Some(mut session) = self.lock() else { return Vec::new() };
         session.activate_changed(|_, _| {});
         let mut reads = Vec::with_capacity(session.active_count());
-        session.for_each_active(|place, cached| {
-            let replica = cached.resolve(&resolve);
-            reads.push(FollowerRead { place, request: cached.requested.clone(), replica, fetched: None });
-        });
+        session.for_each_active(|place, cached| reads.push(cached.begin_read(place, &resolve)));
         reads
     }
 
-    /// Waits at the partitions of `reads`. Returns the waiter that they and the idle partitions wake.
-    pub fn park(&self, reads: &[FollowerRead]) -> Option<Arc<Parked>> {
+    /// Waits at the partitions of `reads`, and drops those that become idle. Returns the waiter of all partitions.
+    pub fn park(&self, reads: &mut Vec<FollowerRead>) -> Option<Arc<Parked>> {
         let mut session = self.lock()?;
-        reads.iter().for_each(|read| session.park_for_follower(read));
+        reads.retain_mut(|read| {
+            std::mem::replace(&mut read.is_parked, true) || session.park_for_follower(read)
+        });
         Some(session.waiter())
     }
 
-    /// Keeps the reads that belong in the response, and records that they were sent.
+    /// Puts a new read into `reads` for each partition that has changed since it was parked.
+    pub fn replace_changed(
+        &self,
+        reads: &mut Vec<FollowerRead>,
+        resolve: impl Fn(&PartitionRequest) -> Result<Resolved, ErrorCode>,
+    ) {
+        let Some(mut session) = self.lock() else { return };
+        let changed = session.take_changed();
+        for read in reads.iter_mut().filter(|read| changed.binary_search(&(read.place as usize)).is_ok()) {
+            *read = session.at(read.place).begin_read(read.place, &resolve);
+        }
+        for place in changed.into_iter().map(|place| place as u64) {
+            if session.activate(place) {
+                reads.push(session.at(place).begin_read(place, &resolve));
+            }
+        }
+    }
+
+    /// Keeps the reads that belong in the response, and records that they were sent. Returns the id of the session, or 0
+    /// if it ends.
     ///
     /// # Errors
     ///
     /// INVALID_FETCH_SESSION_EPOCH if a newer fetch has begun.
-    pub fn finish(&self, reads: &mut Vec<FollowerRead>, can_overlap: bool) -> Result<(), ErrorCode> {
+    pub fn finish(
+        &self,
+        sessions: &FetchSessions,
+        reads: &mut Vec<FollowerRead>,
+        can_overlap: bool,
+    ) -> Result<i32, ErrorCode> {
         let mut session = self.lock().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
         session.waiting = None;
         // A partition without an unsent offset is reported when the follower has stated its log end.
         reads.retain(|read| {
             read.request.unsent_offset().is_some() && session.record_for_follower(read, can_overlap)
         });
-        Ok(())
+        drop(session);
+        Ok(if self.wants_slot { sessions.insert(&self.session, true) } else { self.id })
     }
 
     /// Completes when the next fetch of the session has begun.
@@ -167,32 +194,35 @@ impl FollowerSession {
 }
 
 impl CachedPartition {
-    fn resolve(
+    fn begin_read(
         &mut self,
+        place: u64,
         resolve: impl Fn(&PartitionRequest) -> Result<Resolved, ErrorCode>,
-    ) -> Result<Resolved, ErrorCode> {
-        if let Some((partition, eligibility)) = &self.replica
-            && let Some(partition) = partition.upgrade()
-        {
-            return Ok((partition, *eligibility));
-        }
-        let (partition, eligibility) = resolve(&self.requested)?;
-        self.replica = Some((Arc::downgrade(&partition), eligibility));
-        Ok((partition, eligibility))
+    ) -> FollowerRead {
+        let remembered =
+            self.replica.as_ref().and_then(|(it, eligibility)| Some((it.upgrade()?, *eligibility)));
+        let replica = remembered.map(Ok).unwrap_or_else(|| {
+            let (partition, eligibility) = resolve(&self.requested)?;
+            self.replica = Some((Arc::downgrade(&partition), eligibility));
+            Ok((partition, eligibility))
+        });
+        FollowerRead { place, is_parked: false, request: self.requested.clone(), replica, fetched: None }
     }
 }
 
 impl Session {
-    /// The partition also becomes idle if the follower has all of its records and offsets.
-    fn park_for_follower(&mut self, read: &FollowerRead) {
-        let (Ok((partition, _)), Some(fetched)) = (&read.replica, &read.fetched) else { return };
+    /// Returns whether the partition stays active. It becomes idle if the follower has all of its records and offsets.
+    fn park_for_follower(&mut self, read: &FollowerRead) -> bool {
+        let (Ok((partition, _)), Some(fetched)) = (&read.replica, &read.fetched) else { return true };
         let at_any_change = read.request.high_watermark != i64::MAX;
         let wake = Wake { isolation: Isolation::LogEnd, at_any_change };
         let cached = self.at(read.place);
-        let is_idle = read.is_at_end() && (cached.high_watermark, cached.log_start_offset) == read.offsets();
-        if self.park(read.place, partition, wake, &fetched.offsets) && is_idle {
+        let has_all = read.is_at_end() && (cached.high_watermark, cached.log_start_offset) == read.offsets();
+        let is_idle = self.park(read.place, partition, wake, &fetched.offsets) && has_all;
+        if is_idle {
             self.deactivate(read.place);
         }
+        !is_idle
     }
 
     /// Returns whether the response must include the partition.

@@ -265,16 +265,28 @@ impl Session {
         self.waiter = Parked::new(0);
     }
 
+    /// The places of the partitions whose offsets have changed since they were parked, in ascending order.
+    pub(super) fn take_changed(&self) -> Vec<usize> {
+        let mut changed = self.waiter.take_moved();
+        changed.retain(|place| self.partitions.contains_key(&(*place as u64)));
+        changed
+    }
+
     /// Makes the parked partitions active whose offsets have changed, and passes each to `found`.
     pub(super) fn activate_changed(&mut self, mut found: impl FnMut(&PartitionRequest, ParkGuard)) {
-        for place in self.waiter.take_moved() {
-            if let Some(cached) = self.partitions.get_mut(&(place as u64))
-                && let Some(parked) = cached.parked.take()
-            {
-                self.active.insert(place as u64);
+        for place in self.take_changed().into_iter().map(|place| place as u64) {
+            let cached = self.at(place);
+            if let Some(parked) = cached.parked.take() {
                 found(&cached.requested, parked);
+                self.activate(place);
             }
         }
+    }
+
+    /// Returns whether the partition was idle.
+    pub(super) fn activate(&mut self, place: u64) -> bool {
+        self.at(place).parked = None;
+        self.active.insert(place)
     }
 
     /// Lets a partition notify the waiter when its offsets differ from `seen`. Returns false if it has woken it already.

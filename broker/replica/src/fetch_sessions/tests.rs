@@ -82,10 +82,14 @@ impl FetchSessions {
         (response.error, response.session_id, partitions)
     }
 
+    fn fetch_as_follower(&self, request: &SessionRequest) -> Result<i32, ErrorCode> {
+        self.begin_for_follower(request)?.finish(self, &mut Vec::new(), false)
+    }
+
     fn create_of(&self, partitions: i32, is_follower: bool) -> i32 {
         let request = request(0, 0, many(0..partitions));
         match is_follower {
-            true => self.begin_for_follower(&request).expect("a full fetch is accepted").id,
+            true => self.fetch_as_follower(&request).expect("a full fetch is accepted"),
             false => self.fetch(request, |_| partition_data(0, b"")).1,
         }
     }
@@ -155,6 +159,14 @@ fn only_a_full_fetch_of_epoch_0_gets_a_session() {
             (ErrorCode::None, 0, vec![])
         );
         assert!(!sessions.has(empty));
+    });
+}
+
+#[test]
+fn a_full_fetch_that_a_follower_gives_up_leaves_no_session() {
+    with(9, async |sessions: FetchSessions, _| {
+        drop(sessions.begin_for_follower(&request(0, 0, many(0..2))));
+        assert!(sessions.is_empty());
     });
 }
 
@@ -415,7 +427,7 @@ fn many_threads_leave_the_cache_in_order() {
             let mut request = request(id, epoch, many(first..first + roll(5) as i32));
             request.forgotten = many(0..roll(4) as i32).into_iter().map(|a| (a.topic, a.partition)).collect();
             let id = match roll(2) {
-                0 => sessions.begin_for_follower(&request).map_or(0, |session| session.id),
+                0 => sessions.fetch_as_follower(&request).unwrap_or(0),
                 _ => match sessions.fetch(request, |_| partition_data(first.into(), b"x")) {
                     (ErrorCode::None, id, _) => id,
                     _ => 0,

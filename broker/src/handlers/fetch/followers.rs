@@ -3,7 +3,7 @@
 //! ```text
 //!   handle     applies the request to the follower's session (`replica/src/fetch_sessions/follower.rs`)
 //!   read_due   reads the partitions that may have changed, and records the follower's progress
-//!   wait       repeats that when one changes, until there are records or the time is up
+//!   wait       reads a partition again when it changes, until there are records or the time is up
 //!   response   counts the bytes; the session omits partitions that have not changed
 //! ```
 //! A follower may send its next fetch before it has this response (`replica_fetchers/pipeline.rs`). That ends this
@@ -131,7 +131,8 @@ impl ReplicaFetch {
             while !is_late && !self.is_enough(reads) {
                 let Some(waiter) = self.session.park(reads) else { return false };
                 is_late = self.broker.host.clock().timeout_at(deadline, waiter.woken()).await.is_err();
-                *reads = self.read_due().await;
+                self.session.replace_changed(reads, |requested| self.resolve(requested));
+                self.read(reads).await;
             }
             true
         };
@@ -149,12 +150,17 @@ impl ReplicaFetch {
             || reads.iter().map(|read| read.bytes() + left_out_bytes(read)).sum::<u64>() >= self.bytes_min
     }
 
-    /// Each read gets the bytes that the earlier ones have left.
     async fn read_due(&self) -> Vec<FollowerRead> {
         let mut reads = self.session.due(|requested| self.resolve(requested));
-        let mut bytes = 0;
-        for read in &mut reads {
-            let Ok((partition, eligibility)) = &read.replica else { continue };
+        self.read(&mut reads).await;
+        reads
+    }
+
+    /// Performs the reads that have no result yet. Each gets the bytes that the others have left.
+    async fn read(&self, reads: &mut [FollowerRead]) {
+        let mut bytes = reads.iter().map(FollowerRead::bytes).sum();
+        for read in reads {
+            let (Ok((partition, eligibility)), None) = (&read.replica, &read.fetched) else { continue };
             let request = self.read_request(partition, &read.request, bytes);
             partition.metrics.fetch_requests.inc();
             match partition.read(request).await {
@@ -169,7 +175,6 @@ impl ReplicaFetch {
             }
             bytes += read.bytes();
         }
-        reads
     }
 
     /// Authorizes the follower, finds the local replica, and checks the follower's registration (KIP-903).
@@ -272,8 +277,9 @@ impl ReplicaFetch {
 
     fn response(&self, mut reads: Vec<FollowerRead>) -> FetchResponse {
         let mut response = FetchResponse { session_id: self.session.id, ..Default::default() };
-        if let Err(error) = self.session.finish(&mut reads, self.can_overlap) {
-            return FetchResponse { error_code: error.code(), ..response };
+        match self.session.finish(&self.broker.fetch_sessions, &mut reads, self.can_overlap) {
+            Ok(id) => response.session_id = id,
+            Err(error) => return FetchResponse { error_code: error.code(), ..response },
         }
         for read in &mut reads {
             let index = read.request.partition;
