@@ -52,7 +52,9 @@ pub async fn across_coordinators<T, F: Future<Output = Result<(T, Vec<AdminError
             return Ok((found, missing));
         }
         if clock.now() >= deadline && !has_lost_broker(client).await {
-            return Ok((found, missing));
+            let advice =
+                "; if the broker has failed, others soon take its place: try again, or increase --timeout";
+            return Ok((found, missing.into_iter().map(|error| error.with_advice(advice)).collect()));
         }
         clock.sleep(LISTING_PAUSE).await;
     }

@@ -166,7 +166,8 @@ fn explain_call(kind: ErrorKind, error: &CallError) -> AdminError {
         CallError::NoVersion { peer, key } => new(format!(
             "broker {peer} does not support {key}: it is too old or does not implement this request yet"
         )),
-        CallError::TimedOut { key, .. } if is_for_controller(*key) => AdminError::no_controller(),
+        CallError::TimedOut { key, .. } if is_for_controller(*key) => AdminError::no_controller()
+            .with_advice("; if they are up, the broker that forwards the request may hang, so try again"),
         CallError::TimedOut { peer, key } => new(format!("{peer} did not answer {key} in time"))
             .with_advice("; increase --timeout to wait longer"),
         other => new(other.to_string()),

@@ -234,3 +234,13 @@ fn the_timeout_option_also_covers_connecting() {
     tests::process::signal(pid, "-CONT");
     assert!(child.wait().unwrap().success() && !has_ended);
 }
+
+#[test]
+fn create_if_not_exists_succeeds_in_concurrent_commands() {
+    let node = Node::start(&[]);
+    let create =
+        || command(&node.bootstrap(), &["topic", "create", TOPIC, "--if-not-exists"]).spawn().unwrap();
+    for child in [(); 8].map(|()| create()) {
+        stdout_of_success(child.wait_with_output().unwrap());
+    }
+}

@@ -6,6 +6,7 @@ use admin::permissions::{self, Operation};
 use admin::reassignments::additions::Additions;
 use admin::wait_limit::WaitLimit;
 use admin::{AdminError, Client, topics, units};
+use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use crate::cli::TopicCommand;
@@ -23,11 +24,10 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: TopicCommand) -
     match command {
         TopicCommand::Create { name, partitions, replication_factor, configs, if_not_exists } => {
             if if_not_exists && exists(&client, &name).await? {
-                let mut output = Output::new(TOPIC_COLUMNS);
-                output.note(format!("topic {name} exists and was not changed"));
-                return Ok(output);
+                return Ok(unchanged(&name));
             }
-            create(&client, &name, partitions.unwrap_or(-1), replication_factor.unwrap_or(-1), &configs).await
+            let size = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
+            create(&client, &name, size, &configs, if_not_exists).await
         }
         TopicCommand::List { internal } => list(&client, internal).await,
         TopicCommand::Describe { names, under_replicated, unavailable } => {
@@ -56,12 +56,18 @@ async fn exists(client: &Client, name: &str) -> Result<bool, String> {
     Ok(topics.iter().any(|topic| topic.name.as_deref() == Some(name)))
 }
 
+fn unchanged(name: &str) -> Output {
+    let mut output = Output::new(TOPIC_COLUMNS);
+    output.note(format!("topic {name} exists and was not changed"));
+    output
+}
+
 async fn create(
     client: &Client,
     name: &str,
-    partitions: i32,
-    replicas: i16,
+    (partitions, replicas): (i32, i16),
     configs: &[String],
+    may_exist: bool,
 ) -> Result<Output, String> {
     let mut values = Vec::new();
     for text in configs {
@@ -70,7 +76,13 @@ async fn create(
         values.push((name, units::setting(name.trim(), value)?));
     }
     let configs: Vec<_> = values.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let created = topics::create(client, name, partitions, replicas, &configs).await?;
+    let created = match topics::create(client, name, partitions, replicas, &configs).await {
+        // Another client may have just created it, or an attempt whose response was lost.
+        Err(error) if may_exist && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            return Ok(unchanged(name));
+        }
+        created => created?,
+    };
     let mut output = Output::new(TOPIC_COLUMNS);
     output.row(vec![
         name.into(),
