@@ -13,9 +13,11 @@ mod model;
 mod writers;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use host::{Mutex, Task};
+use protocol::ids::PartitionId;
 
 use self::administrator::Operation;
 use self::model::TopicModel;
@@ -95,6 +97,11 @@ impl Topic {
     /// This topic on new connections.
     pub fn connect(&self) -> Topic {
         Topic { client: self.client.through(self.endpoints.connect().client), ..self.clone() }
+    }
+
+    /// Records that a replica loses power before it has flushed these offsets.
+    pub(super) fn note_unflushed(&self, id: PartitionId, offsets: Range<i64>) {
+        self.model.lock().partition(id.topic_id, id.partition).unflushed.push(offsets);
     }
 
     fn count_attempt(&self, event: &'static str) {

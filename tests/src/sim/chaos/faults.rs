@@ -410,6 +410,7 @@ impl Chaos {
         self.stopped.leaving.retain(|(leaving, _)| *leaving != id);
         if kind == CrashKind::Power && !self.stopped.failing.contains(&id) {
             self.stopped.flushed.insert(id, self.flushed_logs(id));
+            self.note_unflushed(id);
         }
         tracing::debug!("{id} stops: {kind:?}");
         self.cluster.crash(id, kind);

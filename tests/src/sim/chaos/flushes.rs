@@ -20,6 +20,19 @@ impl Chaos {
             .collect()
     }
 
+    /// Gives the models the offsets that a broker may lose with its power.
+    pub(super) fn note_unflushed(&self, id: i32) {
+        let running = self.cluster.live_brokers().remove(&id);
+        for replica in running.into_iter().flat_map(|broker| broker.replicas.all()) {
+            if let Some(topic) = self.topics.iter().find(|topic| replica.topic == topic.name) {
+                topic.note_unflushed(
+                    replica.id,
+                    replica.checkpoint().recovery_point..replica.offsets().log_end.0,
+                );
+            }
+        }
+    }
+
     /// The machine must be up, and its broker not started yet.
     pub(super) fn check_flushed(&self, id: i32, logs: FlushedLogs) -> Option<String> {
         self.on_disk(id, move |fs| {

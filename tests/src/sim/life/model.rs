@@ -5,9 +5,13 @@
 //! | it is below the log start | and it was late, DeleteRecords has named it, or compaction may have removed it |
 //! | compaction was ever enabled | and it is a tombstone, or the replica has a later record of its key, or a tombstone may have followed |
 //!
+//! A deleted key may return if a replica had not flushed its tombstone when it lost power. The topics keep tombstones for
+//! so short a time that the other replicas may already have removed it, as in Kafka.
+//!
 //! A request without a response may take effect at any later time, also on the next topic of the same name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use protocol::Uuid;
 
@@ -42,6 +46,8 @@ pub(super) struct PartitionModel {
     pub(super) late: BTreeSet<i64>,
     /// The highest offset of an acknowledged DeleteRecords.
     pub(super) deleted_to: i64,
+    /// The offsets that a replica had not flushed when it lost power.
+    pub(super) unflushed: Vec<Range<i64>>,
 }
 
 /// What a consumer with `read_committed` gets from one replica.
@@ -114,7 +120,9 @@ impl PartitionModel {
             return true;
         }
         // Otherwise an older value would be the last one of its key.
-        if contents.records.values().rfind(has_key).is_some_and(|older| older.value.is_some()) {
+        if contents.records.values().rfind(has_key).is_some_and(|older| older.value.is_some())
+            && !self.unflushed.iter().any(|offsets| offsets.contains(&offset))
+        {
             return false;
         }
         let later = self.acknowledged.iter().filter(|(at, _)| *at > offset).map(|(_, other)| other);
@@ -139,6 +147,19 @@ mod tests {
         model.partition(Uuid(1), 0).acknowledged = records("a=1 b=2 a=3 b").collect();
         model.partition(Uuid(1), 0).late.insert(0);
         model.check(Uuid(1), 0, &Contents { start, records: records(stored).collect() }).is_ok()
+    }
+
+    #[test]
+    fn a_loss_of_power_excuses_only_an_unflushed_tombstone() {
+        let accepts = |unflushed: Range<i64>, stored: &str| {
+            let mut model = TopicModel { may_be_compacted: true, ..TopicModel::default() };
+            model.partition(Uuid(1), 0).acknowledged = records("a=1 b=2 a=3 b").collect();
+            model.partition(Uuid(1), 0).unflushed.push(unflushed);
+            model.check(Uuid(1), 0, &Contents { start: 0, records: records(stored).collect() }).is_ok()
+        };
+        assert!(accepts(2..4, "- b=2 a=3 -"));
+        assert!(!accepts(0..3, "- b=2 a=3 -"), "the tombstone came later");
+        assert!(!accepts(2..4, "a=1 - - b"), "the last value is lost");
     }
 
     #[test]
