@@ -17,7 +17,7 @@ const LIMITS: [(Work, f64, &[Part]); 4] = [
     (Work::ProduceSmall, 26_000.0, &[(VALIDATE, 1500.0), (APPEND, 1500.0)]),
     (Work::ProduceLarge, 210_000.0, &[(VALIDATE, 100_000.0), (APPEND, 2000.0)]),
     (Work::Deliver, 60_000.0, &[(READ, 250.0)]),
-    (Work::ReplicateSmall, 245_000.0, &[]),
+    (Work::ReplicateSmall, 206_000.0, &[]),
 ];
 
 #[test]
