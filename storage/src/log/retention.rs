@@ -105,7 +105,9 @@ impl Log {
     pub(super) fn youngest_ms(&mut self, fs: &Fs, at: usize) -> io::Result<i64> {
         let segment = &mut self.segments[at];
         match segment.max_timestamp(fs)? {
-            Some((timestamp, _)) => Ok(timestamp),
+            Some((timestamp, _)) if segment.damage.is_empty() => Ok(timestamp),
+            // A damaged batch may be the newest, and other replicas delete their copies with this one.
+            Some((timestamp, _)) => Ok(timestamp.max(self.written_ms(fs, at)?)),
             // As in Kafka, records without timestamps have the age of their file.
             None => self.written_ms(fs, at),
         }

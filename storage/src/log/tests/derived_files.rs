@@ -54,6 +54,29 @@ fn a_damaged_time_index_neither_expires_nor_skips_a_record() {
 }
 
 #[test]
+fn a_segment_does_not_expire_early_if_its_only_recent_batch_is_damaged() {
+    on_disk(|fs| {
+        let mut log = open(fs, false, &config());
+        let new_file = Path::new("/d/now");
+        fs.atomic_write(new_file, b"now").expect("written");
+        let now_ms =
+            fs.open(new_file, host::OpenMode::ReadWrite).and_then(|file| file.modified_ms()).expect("read");
+        for timestamp in [now_ms, 1000, 1000] {
+            append(&mut log, fs, &batch(100, 2, timestamp), &config());
+        }
+        log.roll(fs).expect("rolled");
+        log.close(fs).expect("closed");
+        fs.remove_file(Path::new("/d/t-0/00000000000000000000.timeindex")).expect("removed");
+        change(fs, "t-0", (0, 70, 1), |byte| byte ^ 1);
+        let mut log = open(fs, true, &config());
+        log.set_high_watermark(log.log_end_offset());
+        let retention = Retention { age_ms_max: Some(10_000), size_bytes_max: None };
+        assert_eq!(log.delete_unless_held(fs, retention, None, now_ms + 5000).expect("read"), 0);
+        assert_eq!(log.delete_unless_held(fs, retention, None, now_ms + 15_000).expect("read"), 1);
+    });
+}
+
+#[test]
 fn an_open_log_never_uses_a_damaged_transaction_index() {
     on_disk(|fs| {
         let mut log = write_transactions(fs);
