@@ -124,13 +124,14 @@ fn failing_broker(node: &Node) -> String {
 }
 
 #[test]
-fn a_read_is_repeated_after_a_broker_fails_but_a_change_is_not() {
+fn a_read_or_a_creation_is_repeated_after_a_broker_fails_but_another_change_is_not() {
     let node = Node::start(&[]);
     let run = |args: &[&str]| {
         let bootstrap = format!("{},{}", failing_broker(&node), node.bootstrap());
         node.weir(&[args, &["-b", &bootstrap]].concat())
     };
     stdout(&run(&["quota", "list"]));
-    let created = run(&["topic", "create", "t", "-p", "1", "-r", "1"]);
-    assert!(String::from_utf8_lossy(&created.stderr).contains("was closed"), "{created:?}");
+    stdout(&run(&["topic", "create", "t", "-p", "1", "-r", "1"]));
+    let changed = run(&["quota", "set", "--user", "a", "producer_byte_rate=1MB"]);
+    assert!(String::from_utf8_lossy(&changed.stderr).contains("was closed"), "{changed:?}");
 }

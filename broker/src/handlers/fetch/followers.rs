@@ -294,7 +294,7 @@ impl ReplicaFetch {
                     }
                     data
                 }
-                Err(error) => error_response(index, *error),
+                Err(error) => error_response(&self.broker, &self.image, &self.cx, &read.request, *error),
             };
             add_partition(&mut response, &read.request.topic, data);
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use metadata::Image;
 use protocol::messages::fetch_request::FetchPartition;
 use protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -13,9 +14,11 @@ use replica::partition::read_set::ReadSet;
 use replica::partition::waiters::Isolation;
 use replica::partition::{Fetched, Offsets, Partition};
 use replica::replication::append_marks;
+use wire::Context;
 use zones::steering;
 
 use super::Fetch;
+use crate::broker::Broker;
 use crate::handlers::standby::hides_epochs;
 
 /// The first version whose responses name the current leader (KIP-951). The field itself is older.
@@ -66,7 +69,7 @@ impl Fetch {
     }
 
     pub(super) fn refuse(&mut self, requested: PartitionRequest, error: ErrorCode) {
-        let mut data = self.refused(&requested, error);
+        let mut data = error_response(&self.broker, &self.image, &self.cx, &requested, error);
         // Kafka returns an empty list if it did not try to read the log, and null if the read failed.
         data.aborted_transactions = Some(Vec::new());
         self.refused.push(PartitionResponse { requested, data });
@@ -88,32 +91,7 @@ impl Fetch {
             None if is_gone => ErrorCode::UnknownTopicOrPartition,
             _ => error,
         };
-        self.refused(requested, error)
-    }
-
-    fn refused(&self, requested: &PartitionRequest, error: ErrorCode) -> PartitionData {
-        let mut response = error_response(requested.partition, error);
-        let reports_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
-            && !hides_epochs(&self.image);
-        let name =
-            requested.topic.name().filter(|_| reports_leader && self.cx.version >= CURRENT_LEADER_FROM);
-        let topic = name.and_then(|name| self.image.topics.by_name(name));
-        if let Some(topic) = topic
-            && let Some(partition) = topic.partition(requested.partition)
-        {
-            response.current_leader = LeaderIdAndEpoch {
-                leader_id: steering::leader_for(
-                    &self.broker.config,
-                    &self.image,
-                    &self.cx,
-                    &topic.name,
-                    partition,
-                ),
-                leader_epoch: partition.leader_epoch,
-                ..Default::default()
-            };
-        }
-        response
+        error_response(&self.broker, &self.image, &self.cx, requested, error)
     }
 }
 
@@ -150,15 +128,39 @@ pub(super) fn add_partition(response: &mut FetchResponse, topic: &TopicRef, data
     response.responses.push(FetchableTopicResponse { partitions: vec![data], ..new });
 }
 
-pub(super) fn error_response(index: i32, error: ErrorCode) -> PartitionData {
-    PartitionData {
-        partition_index: index,
+/// The response for a partition with an error. It names the current leader if this broker is the wrong one.
+pub(super) fn error_response(
+    broker: &Broker,
+    image: &Image,
+    cx: &Context,
+    requested: &PartitionRequest,
+    error: ErrorCode,
+) -> PartitionData {
+    let mut response = PartitionData {
+        partition_index: requested.partition,
         error_code: error.code(),
         high_watermark: -1,
         aborted_transactions: None,
         records: Some(Records::default()),
         ..Default::default()
+    };
+    let reports_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
+        && cx.version >= CURRENT_LEADER_FROM
+        && !hides_epochs(image);
+    let topic = match &requested.topic {
+        TopicRef::Name(name) | TopicRef::Id(_, Some(name)) => image.topics.by_name(name),
+        TopicRef::Id(id, None) => image.topics.by_id(*id),
+    };
+    if let Some(topic) = topic.filter(|_| reports_leader)
+        && let Some(partition) = topic.partition(requested.partition)
+    {
+        response.current_leader = LeaderIdAndEpoch {
+            leader_id: steering::leader_for(&broker.config, image, cx, &topic.name, partition),
+            leader_epoch: partition.leader_epoch,
+            ..Default::default()
+        };
     }
+    response
 }
 
 pub(super) fn partition_response(index: i32, fetched: Fetched, isolation: Isolation) -> PartitionData {
