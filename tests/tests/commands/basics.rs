@@ -132,6 +132,7 @@ fn a_read_or_a_creation_is_repeated_after_a_broker_fails_but_another_change_is_n
     };
     stdout(&run(&["quota", "list"]));
     stdout(&run(&["topic", "create", "t", "-p", "1", "-r", "1"]));
-    let changed = run(&["quota", "set", "--user", "a", "producer_byte_rate=1MB"]);
+    // The first request of this command is the change itself.
+    let changed = run(&["token", "delete", "AAAA"]);
     assert!(String::from_utf8_lossy(&changed.stderr).contains("was closed"), "{changed:?}");
 }
