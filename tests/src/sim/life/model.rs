@@ -6,7 +6,7 @@
 //! | compaction was ever enabled | and it is a tombstone, or the replica has a later record of its key, or a tombstone may have followed |
 //!
 //! A deleted key may return if a replica had not flushed its tombstone when it lost power. The topics keep tombstones for
-//! so short a time that the other replicas may already have removed it, as in Kafka.
+//! so short a time that the other replicas may already have removed it.
 //!
 //! A request without a response may take effect at any later time, also on the next topic of the same name.
 
