@@ -128,6 +128,7 @@ pub enum StartError {
 pub struct Controller {
     pub(crate) node: Arc<Node>,
     store: LogStore,
+    metadata_dir: PathBuf,
     listener: listener::Listening,
     tasks: Mutex<Vec<Task<()>>>,
     _locks: Arc<Vec<host::LockGuard>>,
@@ -226,7 +227,8 @@ impl Controller {
             host.spawn("controller registration", registering::run(node.clone(), registration)),
             host.spawn("controller note", note_store(host.clone(), config.metadata_dir.clone())),
         ]);
-        Ok(Controller { node, store, listener, tasks: Mutex::new(tasks), _locks: Arc::new(locks) })
+        let (tasks, metadata_dir) = (Mutex::new(tasks), config.metadata_dir);
+        Ok(Controller { node, store, metadata_dir, listener, tasks, _locks: Arc::new(locks) })
     }
 
     /// A connection within this process, served like any other.
@@ -274,6 +276,8 @@ impl Controller {
             image: committed.image,
             last_epoch: committed.epoch,
             activity: self.node.publisher.activity.read(self.node.host.clock().now()),
+            metadata_dir: self.metadata_dir.display().to_string(),
+            running_write: self.store.running_write(self.node.host.clock().now()),
             timed_out_heartbeats: self.node.timed_out_heartbeats.load(Ordering::Relaxed),
         }
     }

@@ -799,3 +799,18 @@ groups:
           description: >-
             If the topic is tiered, `weir topic restore TOPIC --expired --as COPY` brings them back within the grace
             period. This problem ends after an hour. See `weir delivery describe {{ $labels.delivery }}`.
+
+      - alert: ConsumerNeverCommits
+        expr: >-
+          max by (namespace, job, consumergroup)
+          (weir_problems{job="weir",problem="ConsumerNeverCommits",severity="warning"})
+        for: 9m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            Groups have never committed, although records arrive: {{ $labels.consumergroup }} in {{ with
+            $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}.
+          description: >-
+            Check whether the consumers are stuck at their first record. If they store their positions elsewhere, set
+            enable.auto.commit=true too, so that their lag can be measured. See `weir group describe GROUP`.

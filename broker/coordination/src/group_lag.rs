@@ -56,6 +56,8 @@ pub struct PartitionLag {
     delay_ms: i64,
     pace: Pace,
     interest: Interest,
+    /// The time of the last commit.
+    committed_ms: Option<i64>,
     /// None if unknown.
     pub offsets: Option<Offsets>,
     /// None if the log could not be read.
@@ -137,8 +139,10 @@ impl PartitionLag {
         let end = self.offsets.map(|offsets| offsets.high_watermark.0);
         let lag = self.lag().unwrap_or_default();
         let offsets_left = self.offsets_left().unwrap_or_default();
-        let is_idle = self.age_ms(now_ms) == Some(0);
-        Some(Sample { now_ms, committed, end, lag, offsets_left, is_idle })
+        let age_ms = self.age_ms(now_ms);
+        let since_commit_ms = self.committed_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
+        let waited_ms = since_commit_ms.clamp(0, age_ms.unwrap_or(0).min(now_ms.max(0)));
+        Some(Sample { now_ms, committed, end, lag, offsets_left, is_idle: age_ms == Some(0), waited_ms })
     }
 }
 
@@ -154,6 +158,8 @@ pub struct GroupLags {
     is_partial: bool,
     /// Its members have partitions, but it has never committed. It may store its positions elsewhere.
     has_no_commit: bool,
+    /// It has never committed, although records have arrived for its members and are late.
+    pub misses_first_commit: bool,
 }
 
 impl GroupLags {
@@ -262,7 +268,10 @@ impl GroupLag {
             let mut memory = self.memory.lock();
             *memory.rebalances.entry(measure.kind).or_default() += measure.rebalances;
             if is_wanted(&measure.id) {
-                let seen = memory.groups.get(&measure.id);
+                let seen = memory.groups.entry(measure.id.clone()).or_insert_with(|| SeenGroup {
+                    rhythm: Rhythm::of(&measure.replayed_gaps, clock.wall_ms()),
+                    ..SeenGroup::default()
+                });
                 lags.take(measure, seen, &mut rows);
             }
             lags.groups.len() < bounds::METRICS_GROUPS_MAX
@@ -353,6 +362,10 @@ impl GroupLag {
                 progress.note_batch(lag, lags.now_ms);
                 lag.progress = *progress;
                 lag.verdict = progress::judge(lag, group.members, lags.now_ms);
+            }
+            if group.has_no_commit {
+                group.misses_first_commit = group.verdict() > Verdict::Unknown;
+                group.partitions = Vec::new();
             }
         }
     }

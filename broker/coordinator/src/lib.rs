@@ -18,7 +18,7 @@ pub use groups::config::{Assignor, GroupConfig, MigrationPolicy, StreamsConfig};
 pub use groups::consumer::{ConsumerGroup, ConsumerState};
 pub use groups::offsets::{OffsetAndMetadata, Offsets, TopicPartition};
 pub use groups::operation::{
-    FetchedOffset, GroupMeasure, GroupOperation, MeasuredOffset, MeasuredPage, Presence,
+    CommitGaps, FetchedOffset, GroupMeasure, GroupOperation, MeasuredOffset, MeasuredPage, Presence,
 };
 pub use groups::refusal::Refusal;
 pub use groups::request::{ClientRights, Commit, ConsumerHeartbeat, Fetch, Join};

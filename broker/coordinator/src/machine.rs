@@ -159,6 +159,10 @@ pub trait Machine: Send + 'static {
     /// ones, unless an entry of another kind is between them.
     fn overwrites(key: &[u8]) -> bool;
 
+    /// Notes when a key that `overwrites` was written, also if the load skips its entry. Compaction has removed no entry
+    /// since `complete_since_ms`.
+    fn note_write(&mut self, _key: &[u8], _at_ms: i64, _complete_since_ms: i64) {}
+
     /// Applies one entry of the log, in order. `transaction` is the producer id if the entry is transactional.
     fn replay(&mut self, entry: &Entry, transaction: Option<i64>);
 

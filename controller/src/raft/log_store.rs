@@ -21,7 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use host::{Disk, Mutex};
+use host::{Clock, Disk, Instant, Mutex};
+use metadata::RunningWrite;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use protocol::{Decoder, Encoder, bounds};
@@ -49,26 +50,36 @@ pub struct LogStore {
 struct Shared {
     mirror: Mutex<Mirror>,
     writes: mpsc::Sender<Write>,
-    is_stopping: Arc<AtomicBool>,
+    writer: Arc<WriterState>,
+}
+
+#[derive(Default)]
+struct WriterState {
+    is_stopping: AtomicBool,
+    /// When the running write began, and whether it has met a full disk.
+    running: Mutex<Option<(Instant, bool)>>,
 }
 
 /// What the writer task writes to.
 struct Target {
     disk: Disk,
     kv: Arc<dyn Kv>,
+    clock: Clock,
     space: SpaceWait,
-    is_stopping: Arc<AtomicBool>,
+    state: Arc<WriterState>,
 }
 
 impl Target {
     async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
-        let batch = Arc::new(batch);
+        let (batch, began) = (Arc::new(batch), self.clock.now());
+        *self.state.running.lock() = Some((began, false));
         loop {
             let (kv, batch) = (Arc::clone(&self.kv), Arc::clone(&batch));
             let written =
                 self.disk.run_slow(move |fs| kv.write(fs, &batch, sync)).await.map_err(io::Error::other)?;
             let is_full = written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
-            if !is_full || self.is_stopping.load(Ordering::Relaxed) {
+            *self.state.running.lock() = is_full.then_some((began, true));
+            if !is_full || self.state.is_stopping.load(Ordering::Relaxed) {
                 return written;
             }
             self.space.pause().await;
@@ -205,11 +216,15 @@ impl LogStore {
             disk.run_slow(move |fs| Mirror::load(&*reading, fs)).await.map_err(io::Error::other)??;
         let (writes, queue) = mpsc::channel(bounds::CONTROLLER_LOG_WRITES_MAX);
         let name = "raft log writer";
-        let is_stopping = Arc::default();
-        let target =
-            Target { disk, kv, space: SpaceWait::new(host.clock()), is_stopping: Arc::clone(&is_stopping) };
+        let (writer, clock) = (Arc::default(), host.clock().clone());
+        let target = Target { disk, kv, space: SpaceWait::new(&clock), clock, state: Arc::clone(&writer) };
         host.spawn(name, write_loop(target, queue).instrument(tracing::debug_span!("task", task = name)));
-        Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes, is_stopping }) })
+        Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes, writer }) })
+    }
+
+    pub fn running_write(&self, now: Instant) -> Option<RunningWrite> {
+        let (began, waits_for_space) = (*self.shared.writer.running.lock())?;
+        Some(RunningWrite { age: now.max(began) - began, waits_for_space })
     }
 
     /// Bytes of the entries that are held in memory.
@@ -249,7 +264,7 @@ impl LogStore {
 
     /// Makes writes fail on a full disk, so that Raft can shut down.
     pub fn stop_waiting_for_space(&self) {
-        self.shared.is_stopping.store(true, Ordering::Relaxed);
+        self.shared.writer.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// Flushes queued writes and closes the store. Later writes fail.

@@ -40,7 +40,7 @@ pub use features::{Features, MetadataVersion};
 pub use image::Image;
 pub use mirrors::Mirror;
 pub use partition::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, Partition};
-pub use quorum_status::{QuorumActivity, QuorumStatus};
+pub use quorum_status::{QuorumActivity, QuorumStatus, RunningWrite};
 pub use quotas::ClientQuotas;
 pub use record::Record;
 pub use resource_kinds::{RESOURCE_KINDS, ResourceKind};

@@ -1,5 +1,7 @@
 //! A voter's current view of the quorum, for metrics.
 
+use std::time::Duration;
+
 use crate::Image;
 
 /// One controller's view of the quorum.
@@ -25,6 +27,16 @@ pub struct QuorumStatus {
     /// The number of times that this node fenced a broker for missing heartbeats.
     pub timed_out_heartbeats: u64,
     pub activity: QuorumActivity,
+    /// `metadata.log.dir`
+    pub metadata_dir: String,
+    pub running_write: Option<RunningWrite>,
+}
+
+/// A write to the metadata log that has not returned.
+#[derive(Clone, Copy, Debug)]
+pub struct RunningWrite {
+    pub age: Duration,
+    pub waits_for_space: bool,
 }
 
 /// What a controller has done since it started, or recently.

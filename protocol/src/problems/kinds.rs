@@ -413,4 +413,11 @@ kinds! {
         "If the topic is tiered, `weir topic restore TOPIC --expired --as COPY` brings them back within the grace \
          period. This problem ends after an hour.",
         "weir delivery describe NAME";
+
+    GroupNeverCommits = 55, "ConsumerNeverCommits", Warning,
+        Group, ["consumergroup"], Alert(9), Warns("groups"),
+        "Groups have never committed, although records arrive",
+        "Check whether the consumers are stuck at their first record. If they store their positions elsewhere, set \
+         enable.auto.commit=true too, so that their lag can be measured.",
+        "weir group describe NAME";
 }

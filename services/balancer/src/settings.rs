@@ -72,9 +72,10 @@ impl Settings {
         own.and_then(|value| value.trim().parse().ok()).unwrap_or(self.min_isr)
     }
 
-    /// How long the traffic of a partition must have been measured under its present leader.
+    /// How long the traffic of a partition must have been measured under its present leader. A shorter time would
+    /// compare the bursts of periodic jobs.
     pub(crate) fn traffic_window(&self) -> Duration {
-        (self.interval * 4).min(TRAFFIC_WINDOW_MAX)
+        self.observation_time().min(TRAFFIC_WINDOW_MAX)
     }
 
     /// How long a departure counts towards flapping, and how long moves may make no progress.

@@ -1,7 +1,7 @@
 //! Tests on virtual time that the coordinator reports the age of a group's lag, regardless of producer clocks, leader
 //! placement and stopped nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::sim::CrashKind;
@@ -9,7 +9,7 @@ use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::messages::ListGroupsRequest;
 use protocol::{ErrorCode, Records, Uuid};
 use tests::sim::client::{Client, produce_request, produced};
-use tests::sim::committer::{GROUP, commit};
+use tests::sim::committer::{GROUP, commit, coordinator};
 use tests::sim::{Broken, Cluster, Layout};
 
 const LIMIT: Duration = Duration::from_secs(240);
@@ -129,4 +129,62 @@ fn the_age_of_a_backlog_is_correct_with_wrong_clocks_and_leader_changes() {
         };
         probe = cluster.world.block_on(LIMIT, resume).expect("in time");
     }
+}
+
+async fn verdict(client: &Client) -> Option<String> {
+    let request = ListGroupsRequest { include_lag: true, groups_filter: vec![GROUP], ..Default::default() };
+    let response = client.node(coordinator(client).await?)?.call(&request).await.ok()?;
+    Some(response.groups.first()?.verdict.to_string())
+}
+
+/// Writes a record every ten seconds. Returns the offset after the last one, and the verdicts that were known.
+async fn write_for(client: &Client, minutes: u32) -> (i64, BTreeSet<String>) {
+    let (mut end, mut verdicts) = (0, BTreeSet::new());
+    for _ in 0..minutes * 6 {
+        if let Some((ErrorCode::None, offset)) = client.produce("events", 0, "x").await {
+            end = offset + 1;
+        }
+        client.pause(Duration::from_secs(10)).await;
+        verdicts.extend(verdict(client).await.filter(|it| it != "unknown"));
+    }
+    (end, verdicts)
+}
+
+#[test]
+fn a_new_coordinator_knows_the_rhythm_of_a_job_and_how_long_it_has_stopped() {
+    let settings = &[("offsets.topic.replication.factor", "1")];
+    let layout =
+        Layout { controllers: 1, brokers: 1, has_default_times: true, settings, ..Layout::default() };
+    let cluster = Cluster::start(1, layout, Broken::default());
+    let client = Client::new(cluster.world.host(), cluster.addresses());
+    let own = client.clone();
+    let create = async move { own.create_topic("events", 1, (1, 1), LIMIT).await };
+    assert_eq!(cluster.world.block_on(LIMIT, create).ok(), Some(true));
+    let cycle = |minutes, commits: bool| {
+        let client = client.clone();
+        let work = async move {
+            let (end, verdicts) = write_for(&client, minutes).await;
+            let id = client.promises().topics["events"];
+            while commits && commit(&client, ("events", id), end).await != Some(true) {
+                client.pause(Duration::from_millis(100)).await;
+            }
+            Vec::from_iter(verdicts)
+        };
+        cluster.world.block_on(10 * LIMIT, work).expect("in time")
+    };
+    let restart = || {
+        cluster.crash(11, CrashKind::Process);
+        cluster.restart(11);
+        cluster.world.run_for(Duration::from_secs(10));
+    };
+    (0..3).for_each(|_| drop(cycle(5, true)));
+    assert_eq!(cycle(4, false), ["fine"]);
+    restart();
+    assert_eq!([cycle(1, true), cycle(5, true), cycle(5, true)], [["fine"]; 3]);
+    // It is late after one and a half pauses and a minute.
+    assert_eq!(cycle(8, false), ["fine"]);
+    cycle(1, false);
+    assert_eq!(cycle(1, false), ["stopped"]);
+    restart();
+    assert_eq!(cycle(1, false), ["stopped"]);
 }

@@ -43,14 +43,18 @@ pub(super) async fn replay_log(
     buffer_bytes: u64,
 ) -> Result<Offset, ShardLoadError> {
     let mut position = partition.offsets().log_start;
-    let mut replay = Replay { machine, unread: NewestEntries::new(host) };
+    let mut replay = Replay { machine, unread: NewestEntries::new(host), complete_since_ms: 0 };
     loop {
         let bytes = partition.replay_from(position, buffer_bytes).await?;
         let before = position;
         // The last batch may be incomplete. The next read returns all of it.
         for batch in batches(bytes) {
             let batch = batch?;
-            if batch.header.last_offset() >= position {
+            let header = &batch.header;
+            if header.base_offset > position || header.record_count <= header.last_offset_delta {
+                replay.complete_since_ms = header.max_timestamp;
+            }
+            if header.last_offset() >= position {
                 replay.batch(&batch)?;
             }
             position = position.max(batch.header.next_offset());
@@ -66,6 +70,8 @@ struct Replay<'a, M> {
     machine: &'a mut M,
     /// Entries that are held back from the machine, because later entries may overwrite them.
     unread: NewestEntries,
+    /// The time of the latest batch in or before which compaction has removed entries.
+    complete_since_ms: i64,
 }
 
 impl<M: Machine> Replay<'_, M> {
@@ -79,6 +85,9 @@ impl<M: Machine> Replay<'_, M> {
             let record = record?;
             // Kafka writes no records without a key.
             let Some(key) = record.key else { continue };
+            if M::overwrites(&key) && record.value.is_some() {
+                self.machine.note_write(&key, header.max_timestamp, self.complete_since_ms);
+            }
             // A transactional entry or a tombstone keeps its place, because its effect depends on the order.
             if M::overwrites(&key)
                 && transaction.is_none()
@@ -186,7 +195,8 @@ mod tests {
     async fn replay_skips_overwritten_entries_and_keeps_the_order_of_the_others() {
         let mut notes = Notes::default();
         let host = host::real::host();
-        let mut replay = Replay { machine: &mut notes, unread: NewestEntries::new(&host) };
+        let mut replay =
+            Replay { machine: &mut notes, unread: NewestEntries::new(&host), complete_since_ms: 0 };
         let (no_producer, seven) = (ProducerId::NONE, ProducerId(7));
         let log = [
             written("b=1 a=1 b=22 c=1 c", no_producer),

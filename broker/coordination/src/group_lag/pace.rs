@@ -1,14 +1,13 @@
 //! When a group is expected to commit. A delivery has no members, and waits for the end of each batch. Other groups show
 //! their rhythm, such as that of Flink's checkpoints or of an hourly job.
 
+use coordinator::CommitGaps;
 use metadata::deliveries::Delivery;
 use protocol::config::duration_ms;
 use replica::replication::holds::SelectingDelivery;
 
 const INTERVAL_DEFAULT_MS: i64 = 60_000;
 const INTERVAL_MAX_MS: i64 = 3_600_000;
-/// Every group may pause for longer than this.
-const PAUSE_MS_MIN: i64 = 30_000;
 /// A pause is forgotten after this multiple of its length.
 const PAUSES_KEPT: i64 = 4;
 
@@ -50,9 +49,16 @@ pub(super) struct Rhythm {
 }
 
 impl Rhythm {
+    /// A new coordinator has not seen the pauses, but each lay within a gap between two commits.
+    pub(super) fn of(gaps: &CommitGaps, now_ms: i64) -> Rhythm {
+        let mut rhythm = Rhythm::default();
+        gaps.long_ms.iter().for_each(|(gap_ms, end_ms)| rhythm.note(*gap_ms, now_ms.min(*end_ms)));
+        rhythm
+    }
+
     /// `pause_ms` is how long the records of one partition had waited for a commit that has just come.
     pub(super) fn note(&mut self, pause_ms: i64, now_ms: i64) {
-        if pause_ms < PAUSE_MS_MIN {
+        if pause_ms < CommitGaps::LONG_MS_MIN {
             return;
         }
         let since_ms = now_ms - self.last_commit_ms;

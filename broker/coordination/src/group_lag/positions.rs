@@ -29,9 +29,9 @@ pub(super) enum Interest {
 
 impl Lags {
     /// Adds a group. `rows` counts the partitions of all groups.
-    pub(super) fn take(&mut self, measure: GroupMeasure, seen: Option<&SeenGroup>, rows: &mut usize) {
+    pub(super) fn take(&mut self, measure: GroupMeasure, seen: &SeenGroup, rows: &mut usize) {
         let has_no_commit = measure.offsets.is_empty() && !measure.uncommitted.is_empty();
-        let mut partitions = if has_no_commit { Vec::new() } else { positions(&measure, seen) };
+        let mut partitions = positions(&measure, seen);
         let GroupMeasure { id, kind, state, members, share_partitions, .. } = measure;
         let room = bounds::METRICS_GROUP_OFFSETS_MAX - *rows;
         let omitted = (partitions.len() + share_partitions.len()).saturating_sub(room);
@@ -44,13 +44,14 @@ impl Lags {
             *rows += 1;
         }
         let is_partial = omitted > 0;
-        self.groups.push(GroupLags { id, kind, state, members, partitions, is_partial, has_no_commit });
+        let group = GroupLags { id, kind, state, members, partitions, ..GroupLags::default() };
+        self.groups.push(GroupLags { is_partial, has_no_commit, ..group });
     }
 }
 
 /// Ordered by topic and partition.
-fn positions(group: &GroupMeasure, seen: Option<&SeenGroup>) -> Vec<PartitionLag> {
-    let before = |partition: &TopicPartition| seen?.partitions.get(partition);
+fn positions(group: &GroupMeasure, seen: &SeenGroup) -> Vec<PartitionLag> {
+    let before = |partition: &TopicPartition| seen.partitions.get(partition);
     let mut last_commits_ms: BTreeMap<&Str, i64> = BTreeMap::new();
     for offset in &group.offsets {
         let of_topic = last_commits_ms.entry(&offset.partition.0).or_insert(i64::MIN);
@@ -67,6 +68,7 @@ fn positions(group: &GroupMeasure, seen: Option<&SeenGroup>) -> Vec<PartitionLag
     };
     let committed = group.offsets.iter().map(|it| PartitionLag {
         interest: interest(it),
+        committed_ms: Some(it.committed_ms),
         ..PartitionLag::new(it.partition.clone(), it.offset)
     });
     let uncommitted = group.uncommitted.iter().map(|partition| {
@@ -110,11 +112,12 @@ mod tests {
             members,
             rebalances: 0,
             offsets: offsets.iter().map(offset).collect(),
+            replayed_gaps: Default::default(),
             uncommitted: Vec::new(),
             share_partitions: Vec::new(),
         };
         let mut lags = Lags::default();
-        lags.take(measure, Some(seen), &mut 0);
+        lags.take(measure, seen, &mut 0);
         seen.note(&mut lags.groups[0], 1);
         lags.groups[0].partitions.iter().map(|lag| lag.interest).collect()
     }

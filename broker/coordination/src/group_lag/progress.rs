@@ -80,6 +80,8 @@ pub(super) struct Sample {
     pub(super) offsets_left: i64,
     /// No record is due.
     pub(super) is_idle: bool,
+    /// How long records have waited since the last commit.
+    pub(super) waited_ms: i64,
 }
 
 /// The history of a group on a partition, from earlier samples.
@@ -112,12 +114,15 @@ pub struct ProgressHistory {
 impl ProgressHistory {
     /// Returns how long records had waited for a commit that this sample shows, or 0.
     pub(super) fn note(&mut self, sample: &Sample) -> i64 {
-        let Sample { now_ms, committed, lag, offsets_left, is_idle, .. } = *sample;
+        let Sample { now_ms, committed, lag, offsets_left, is_idle, waited_ms, .. } = *sample;
         let mut pause_ms = 0;
-        if self.rated_ms == 0 || committed != self.committed {
-            self.has_moved = self.rated_ms != 0;
+        if self.rated_ms == 0 {
+            self.unmoved_since_ms = now_ms - waited_ms;
+            self.alive_ms = self.unmoved_since_ms;
+        } else if committed != self.committed {
+            self.has_moved = true;
             self.unmoved_since_ms = now_ms;
-            pause_ms = if self.has_moved { now_ms - self.alive_ms } else { 0 };
+            pause_ms = now_ms - self.alive_ms;
         }
         if self.unmoved_since_ms == now_ms || lag == 0 || is_idle {
             self.alive_ms = now_ms;
@@ -292,7 +297,16 @@ mod tests {
 
     fn note(progress: &mut ProgressHistory, now_ms: i64, committed: i64, end: i64) {
         let lag = end.saturating_sub(committed).clamp(0, end);
-        progress.note(&Sample { now_ms, committed, end: Some(end), lag, offsets_left: lag, is_idle: false });
+        let end = Some(end);
+        progress.note(&Sample {
+            now_ms,
+            committed,
+            end,
+            lag,
+            offsets_left: lag,
+            is_idle: false,
+            waited_ms: 0,
+        });
     }
 
     #[test]

@@ -89,10 +89,34 @@ pub struct GroupMeasure {
     /// The number of group epochs since the last measurement.
     pub rebalances: u64,
     pub offsets: Vec<MeasuredOffset>,
+    /// What the log showed when this coordinator loaded it.
+    pub replayed_gaps: CommitGaps,
     /// The partitions that members have, and for which no offset is committed.
     pub uncommitted: Vec<TopicPartition>,
     /// The partitions whose offsets the share coordinator stores.
     pub share_partitions: Vec<PartitionId>,
+}
+
+/// The last two long times between the commits of a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct CommitGaps {
+    last_commit_ms: Option<i64>,
+    /// Each has its length and its end. The older one is first, and a missing one is 0.
+    pub long_ms: [(i64, i64); 2],
+}
+
+impl CommitGaps {
+    /// Every group may pause for longer than this.
+    pub const LONG_MS_MIN: i64 = 30_000;
+
+    /// Before `complete_since_ms`, compaction may have removed commits.
+    pub(crate) fn note(&mut self, commit_ms: i64, complete_since_ms: i64) {
+        let last = self.last_commit_ms.replace(commit_ms).filter(|last| *last >= complete_since_ms);
+        let gap_ms = last.map_or(0, |last| commit_ms.saturating_sub(last));
+        if (Self::LONG_MS_MIN..i64::from(i32::MAX)).contains(&gap_ms) && commit_ms > 0 {
+            self.long_ms = [self.long_ms[1], (gap_ms, commit_ms)];
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -110,4 +134,17 @@ pub struct MeasuredPage {
     pub groups: Vec<GroupMeasure>,
     /// More groups follow this page.
     pub has_more: bool,
+}
+
+#[test]
+fn the_commits_that_compaction_has_left_give_no_gaps() {
+    let gaps = |complete_since_ms| {
+        let mut gaps = CommitGaps::default();
+        [100_000, 200_000, 200_005, 400_005]
+            .into_iter()
+            .for_each(|at_ms| gaps.note(at_ms, complete_since_ms));
+        gaps.long_ms
+    };
+    assert_eq!(gaps(0), [(100_000, 200_000), (200_000, 400_005)]);
+    assert_eq!(gaps(200_000), [(0, 0), (200_000, 400_005)]);
 }

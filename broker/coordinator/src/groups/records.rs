@@ -68,6 +68,12 @@ pub(crate) fn is_offset(key: &[u8]) -> bool {
     matches!(key, [0, 0 | 1, ..])
 }
 
+/// The group in the key of a committed offset.
+pub(crate) fn group_of_offset(key: &[u8]) -> Option<&str> {
+    let [_, _, high, low, rest @ ..] = key else { return None };
+    std::str::from_utf8(rest.get(..usize::from(u16::from_be_bytes([*high, *low])))?).ok()
+}
+
 pub(crate) fn consumer_group_of(key: &GroupKey) -> Option<&Str> {
     match key {
         GroupKey::ConsumerGroupMetadata(key) => Some(&key.group_id),

@@ -32,7 +32,7 @@ use crate::groups::config::GroupConfig;
 use crate::groups::consumer::ConsumerGroup;
 use crate::groups::group::Group;
 use crate::groups::offsets::Offsets;
-use crate::groups::operation::{GroupOperation, Presence};
+use crate::groups::operation::{CommitGaps, GroupOperation, Presence};
 use crate::groups::records::{self, Change};
 use crate::groups::refusal::Refusal;
 use crate::groups::request::Join;
@@ -52,6 +52,8 @@ pub struct GroupShard {
     unread: expiry::UnreadTopics,
     /// The epoch of each group at the load or at the last `measure`.
     measured_epochs: BTreeMap<Str, i32>,
+    /// From the commits that the log still had at the load.
+    replayed_gaps: BTreeMap<Str, CommitGaps>,
     /// The errors of the entries that `replay` skipped.
     unreadable: Vec<DecodeError>,
 }
@@ -66,6 +68,7 @@ impl GroupShard {
             timers: Timers::default(),
             unread: expiry::UnreadTopics::new(),
             measured_epochs: BTreeMap::new(),
+            replayed_gaps: BTreeMap::new(),
             unreadable: Vec::new(),
         }
     }
@@ -251,6 +254,8 @@ impl GroupShard {
             Change::Offset(key, value) => {
                 if value.is_some() {
                     self.ensure_group(&key.group);
+                } else {
+                    self.replayed_gaps.remove(&key.group);
                 }
                 self.offsets.apply(&key, value.as_ref(), transaction);
             }
@@ -402,6 +407,14 @@ impl Machine for GroupShard {
 
     fn overwrites(key: &[u8]) -> bool {
         records::is_offset(key)
+    }
+
+    fn note_write(&mut self, key: &[u8], at_ms: i64, complete_since_ms: i64) {
+        let Some(group) = records::group_of_offset(key) else { return };
+        match self.replayed_gaps.get_mut(group) {
+            Some(gaps) => gaps.note(at_ms, complete_since_ms),
+            None => self.replayed_gaps.entry(Str::from(group)).or_default().note(at_ms, complete_since_ms),
+        }
     }
 
     fn replay(&mut self, entry: &Entry, transaction: Option<i64>) {

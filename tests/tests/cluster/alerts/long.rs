@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tests::command::{Cli, weir_json};
-use tests::process::Node;
+use tests::process::{LoggedProcess, Node};
 use tests::wait::{LONG_WAIT, WAIT};
 
 use super::{Prometheus, SETTINGS, assert_listed_everywhere, cluster, create_with_group};
@@ -336,4 +336,56 @@ fn a_rolling_restart_a_new_broker_a_deleted_topic_and_a_periodic_job_raise_no_cr
     };
     assert!(!critical("pending").is_empty(), "ClusterDown is pending until the first scrape");
     assert_eq!(critical("firing"), Vec::<serde_json::Value>::new());
+}
+
+#[test]
+fn a_controller_without_a_broker_reports_its_full_and_its_hung_disk() {
+    let mut nodes = with_separate_controllers();
+    nodes[2].kill();
+    std::fs::remove_dir_all(nodes[2].data()).unwrap();
+    let disk = Disk::mount(&nodes[2]);
+    nodes[2].launch();
+    let Some(prometheus) = Prometheus::watch(&nodes) else { return };
+    let cli = Cli(nodes[3].bootstrap());
+    assert!(shell(r#"fsfreeze -f "$1""#, &disk.0));
+    cli.run("topic create first -r 1");
+    assert_eq!(Path::new(prometheus.raises("LogDirectoryStalled").label("logDirectory")), disk.0);
+    assert!(shell(r#"fsfreeze -u "$1""#, &disk.0));
+    prometheus.ends(&["LogDirectoryStalled"]);
+    shell(r#"head -c 100M /dev/zero > "$1/core" 2> /dev/null"#, &disk.0);
+    let mut names = 0..;
+    LONG_WAIT.until("the disk is full", || {
+        // The metadata log has allocated a few megabytes in advance.
+        for number in names.by_ref().take(5) {
+            cli.run(&format!("quota set --user {number:030000} producer_byte_rate=1000"));
+        }
+        prometheus.names().contains(&"DiskFull".to_owned())
+    });
+    prometheus.raises("DiskFull").advises("remove other files");
+    std::fs::remove_file(disk.0.join("core")).unwrap();
+    prometheus.ends(&["DiskFull"]);
+}
+
+#[test]
+fn a_group_that_never_commits_is_reported_once_records_wait_for_it() {
+    let (nodes, cli) = cluster(1, &[]);
+    let Some(prometheus) = Prometheus::watch(&nodes) else { return };
+    cli.create("orders", 1);
+    let consume = |commits: bool| {
+        // kcat takes enable.auto.commit for a setting of topics, which has no effect.
+        let setting = format!("enable.auto.offset.store={commits}");
+        let words = ["-b", &cli.0, "-X", &setting, "-X", "auto.offset.reset=earliest", "-G", "own", "orders"];
+        LoggedProcess::spawn("kcat", Command::new("kcat").args(words))
+    };
+    let silent = consume(false);
+    LONG_WAIT.every_ms(1000).until("it is reported", || {
+        cli.produce("orders", 0..1);
+        prometheus.names().contains(&"ConsumerNeverCommits".to_owned())
+    });
+    let alert = prometheus.raises("ConsumerNeverCommits");
+    assert_eq!([alert.label("consumergroup"), alert.label("severity")], ["own", "warning"]);
+    alert.advises("enable.auto.commit=true").shows(&cli, ("group describe", &[("GROUP", "own")]), "orders");
+    drop(silent);
+    let _committing = consume(true);
+    prometheus.ends(&["ConsumerNeverCommits"]);
 }

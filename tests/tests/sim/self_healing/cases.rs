@@ -10,6 +10,7 @@ use host::sim::{CrashKind, DiskFaults};
 use metadata::balancer::{self as notes, ENABLE, MoveNote};
 use tests::sim::{Broken, Layout};
 
+use super::returning::logs_on;
 use super::rig::{BULK, LIVE, LOST_AFTER, PARTITIONS, Rig, SECOND, layout};
 
 fn start(brokers: i32) -> Rig {
@@ -250,6 +251,8 @@ fn a_disk_that_cannot_grow_is_relieved() {
     rig.until("replicas leave", |rig| !rig.watcher.started.is_empty() && rig.is_whole());
     assert!(rig.watcher.started.iter().all(|(_, note)| note.reason.contains("a disk of broker 11")));
     rig.until("the disk has room", |rig| rig.status().state() == "idle");
+    rig.pass(5 * SECOND);
+    assert_eq!(logs_on(&rig, 11).len(), rig.replicas_on(11), "the moved logs are deleted without a delay");
 }
 
 #[test]
@@ -364,4 +367,23 @@ fn a_disk_that_hangs_blocks_healing_if_no_other_broker_is_left() {
     assert!(rig.watcher.started.is_empty());
     rig.cluster.machine(11).set_disk_faults(DiskFaults::default());
     rig.until("the replicas catch up", |rig| rig.is_whole() && rig.status().state() == "idle");
+}
+
+#[test]
+fn jobs_that_write_once_a_minute_do_not_keep_the_leaders_moving() {
+    let mut rig = start(3);
+    rig.client.stop();
+    rig.set("interval.ms", "5000");
+    rig.set("mode", "balance");
+    let mut changes = Vec::new();
+    for _minute in 0..8 {
+        let epochs = |rig: &Rig| rig.partitions().iter().map(|it| it.leader_epoch).sum::<i32>();
+        let before = epochs(&rig);
+        for partition in 0..PARTITIONS {
+            rig.fill(BULK, partition, 3, 900_000);
+            rig.pass(10 * SECOND);
+        }
+        changes.push(epochs(&rig) - before);
+    }
+    assert_eq!(changes[3..], [0; 5], "{changes:?}");
 }

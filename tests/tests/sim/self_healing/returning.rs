@@ -14,7 +14,7 @@ use tests::sim::Broken;
 use super::rig::{BULK, LIVE, Rig, SECOND, layout};
 
 /// The directories of the two topics, including stray and deleted ones.
-fn logs_on(rig: &Rig, id: i32) -> Vec<String> {
+pub(super) fn logs_on(rig: &Rig, id: i32) -> Vec<String> {
     let disk = rig.cluster.machine(id).host().disk(Path::new("/"));
     let list = |fs: &Fs| ["/data", "/other"].map(|dir| fs.list(Path::new(dir)).unwrap()).concat();
     let mut names = rig.run(async move { disk.run_slow(list).await }).unwrap();

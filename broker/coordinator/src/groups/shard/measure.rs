@@ -33,6 +33,7 @@ impl GroupShard {
                 members: group.member_count(),
                 rebalances,
                 offsets,
+                replayed_gaps: self.replayed_gaps.get(id).copied().unwrap_or_default(),
                 uncommitted: uncommitted.into_iter().collect(),
                 share_partitions: match group {
                     Group::Share(group) => group.state_partitions(),

@@ -114,6 +114,9 @@ pub(super) fn of_group(group: &GroupLags) -> Vec<Finding> {
     if verdict == Verdict::LosingData {
         found.push(ProblemKind::GroupLosesData.of(group.id.clone(), ""));
     }
+    if group.misses_first_commit {
+        found.push(ProblemKind::GroupNeverCommits.of(group.id.clone(), "").labelled(&[&group.id]));
+    }
     for of_topic in group.by_topic().filter(|_| delivery_of_group(&group.id).is_none()) {
         if of_topic.iter().any(|lag| lag.verdict > Verdict::Unknown) {
             let finding = ProblemKind::GroupBehind.of(group.id.clone(), verdict.name());

@@ -1,5 +1,7 @@
 //! Problems of this process: its certificates, its open files, its clock and its speed.
 
+use std::time::Duration;
+
 use host::Host;
 use metadata::QuorumStatus;
 use protocol::problems::{Finding, ProblemKind};
@@ -12,6 +14,8 @@ use crate::monitoring::collect::BrokerSources;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 const CERTIFICATE_NOTICE_MS: i64 = 30 * DAY_MS;
 const CERTIFICATE_URGENT_MS: i64 = 3 * DAY_MS;
+/// A disk hangs if a write to the metadata log takes longer.
+const METADATA_WRITE_MAX: Duration = Duration::from_secs(10);
 const OPEN_FILES_RATIO_MAX: f64 = 0.8;
 const PRODUCE_P99_MS_MAX: f64 = 500.0;
 
@@ -42,6 +46,11 @@ pub(in crate::monitoring) fn of_controller(
 ) -> Vec<Finding> {
     let mut found = of_process(host, "", certificates);
     found.extend(quorum.leader.is_none().then(|| ProblemKind::NoController.of("", "")));
+    let fault = quorum.running_write.and_then(|write| match write.waits_for_space {
+        true => Some(ProblemKind::LogDirFull),
+        false => (write.age > METADATA_WRITE_MAX).then_some(ProblemKind::LogDirStalled),
+    });
+    found.extend(fault.map(|kind| kind.of("", "").labelled(&[&quorum.metadata_dir])));
     if quorum.is_active {
         // No broker may be left to report these. Only brokers know their default of `min.insync.replicas`.
         let of_cluster = super::cluster::of_metadata(&quorum.image, |_| 1).into_iter();
