@@ -48,6 +48,7 @@ impl ConsoleUsers {
                     .filter_map(|listener| security.of_listener(&listener.name))
                     .collect(),
                 for_brokers: security.of_listener(&config.inter_broker_listener),
+                services_stay_open: config.server.bool("weir.services.anonymous.enable"),
             },
             metadata: Arc::clone(&logs.metadata),
             link: Arc::clone(link),

@@ -13,6 +13,10 @@ use security::TextFetcher;
 use web::{Client, ClientOptions};
 use wire::client::ClientSecurity;
 
+use crate::kubernetes::{Api, ApiError};
+
+/// The keys that sign the tokens of service accounts.
+const KUBERNETES_KEYS_URL: &str = "https://kubernetes.default.svc/openid/v1/jwks";
 /// Expected responses, such as a Kubernetes object or a key set, have a few kilobytes.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
@@ -58,8 +62,21 @@ pub(crate) fn fetcher(host: &Host) -> TextFetcher {
     let host = host.clone();
     TextFetcher(Arc::new(move |url, security| {
         let host = host.clone();
-        Box::pin(async move { fetch(&host, &url, security.as_ref()).await.map_err(|why| why.to_string()) })
+        Box::pin(async move {
+            match url.as_str() {
+                KUBERNETES_KEYS_URL => kubernetes_keys(&host).await.map_err(|why| why.to_string()),
+                _ => fetch(&host, &url, security.as_ref()).await.map_err(|why| why.to_string()),
+            }
+        })
     }))
+}
+
+/// The API shows these keys only to a service account, and has a private authority.
+async fn kubernetes_keys(host: &Host) -> Result<String, ApiError> {
+    let api = Api::of_pod(host, false)?;
+    // Cancellation is safe: the request only reads.
+    let keys = host.clock().timeout(FETCH_LIMIT, api.get("/openid/v1/jwks")).await;
+    Ok(keys.map_err(|_| ApiError::TimedOut { seconds: FETCH_LIMIT.as_secs() })??.to_string())
 }
 
 pub(crate) fn console_client(host: &Host) -> console::HttpClient {

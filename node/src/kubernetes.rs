@@ -15,6 +15,7 @@ use crate::external;
 
 /// The mount point of the pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const JSON: &str = "application/json";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -45,6 +46,17 @@ impl ApiError {
             other => matches!(other, ApiError::Unreachable(_) | ApiError::TimedOut { .. }),
         }
     }
+}
+
+/// A request to the Kubernetes API has failed.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct KubernetesError(#[from] ApiError);
+
+/// Reads an object from the namespace of this pod. `kind` is a resource of the core API, such as `secrets`.
+pub async fn find_object(host: &Host, kind: &str, name: &str) -> Result<Option<Value>, KubernetesError> {
+    let api = Api::of_pod(host, false)?;
+    Ok(api.find(&api.path_of(kind, name)?).await?)
 }
 
 /// The address of the API and the service account.
@@ -87,23 +99,45 @@ impl Api {
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, ApiError> {
-        self.send(Method::GET, path, Bytes::new()).await
+        self.send(Method::GET, path, JSON, Bytes::new()).await
+    }
+
+    pub(crate) fn path_of(&self, kind: &str, name: &str) -> Result<String, ApiError> {
+        Ok(format!("/api/v1/namespaces/{}/{kind}/{name}", self.namespace()?))
+    }
+
+    /// None if the object does not exist.
+    pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, ApiError> {
+        match self.get(path).await {
+            Err(ApiError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> Result<Value, ApiError> {
+        self.send(Method::DELETE, path, JSON, Bytes::new()).await
+    }
+
+    /// A server-side apply, which makes Weir an owner of the fields of `object`.
+    pub(crate) async fn apply(&self, path: &str, object: &Value) -> Result<Value, ApiError> {
+        let (path, body) = (format!("{path}?fieldManager=weir"), Bytes::from(object.to_string()));
+        self.send(Method::PATCH, &path, "application/apply-patch+yaml", body).await
     }
 
     /// Applies a JSON merge patch (RFC 7386) and returns the object.
     pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, ApiError> {
-        self.send(Method::PATCH, path, Bytes::from(patch.to_string())).await
+        self.send(Method::PATCH, path, "application/merge-patch+json", Bytes::from(patch.to_string())).await
     }
 
-    async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Value, ApiError> {
+    async fn send(&self, method: Method, path: &str, format: &str, body: Bytes) -> Result<Value, ApiError> {
         let server =
             if self.server.contains(':') { format!("[{}]", self.server) } else { self.server.clone() };
         let request = Request::builder()
             .method(method)
             .uri(format!("https://{server}:{}{path}", self.port))
             .header(HOST, server)
-            .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/merge-patch+json")
+            .header(ACCEPT, "application/json, */*")
+            .header(CONTENT_TYPE, format)
             .header(AUTHORIZATION, format!("Bearer {}", self.read("token")?))
             .body(body)
             .map_err(|error| ApiError::Request { path: path.to_owned(), error })?;

@@ -22,6 +22,7 @@ mod volume_claim;
 mod volume_command;
 
 pub use error::NodeError;
+pub use kubernetes::{KubernetesError, find_object};
 pub use lifecycle::serve;
 pub use plan::Plan;
 pub use services::aws_apis;

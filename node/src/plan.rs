@@ -85,15 +85,7 @@ impl Plan {
         }
         name_ignored(settings, &configs, notes);
         notes.extend(config::unread_settings(&values).iter().map(|note| settings.with_place(note)));
-        let roles = items(&configs, "process.roles");
-        if let Some(role) = roles.iter().find(|r| !["broker", "controller"].contains(&r.as_str())) {
-            return Err(NodeError::Setting(format!(
-                "process.roles: unknown role {role:?}; expected broker, controller or both"
-            )));
-        }
-        if roles.is_empty() {
-            return Err(NodeError::Setting("process.roles must be broker, controller or both".to_owned()));
-        }
+        let roles = roles_of(&configs, &values)?;
         if !configs.is_set("node.id") || configs.int("node.id") < 0 {
             return Err(NodeError::Setting("node.id must be set to a non-negative integer".to_owned()));
         }
@@ -170,6 +162,21 @@ impl Plan {
         let logs = self.broker.iter().flat_map(|broker| broker.log_dirs.iter().cloned());
         logs.chain(self.controller.iter().map(|controller| controller.metadata_dir.clone())).collect()
     }
+}
+
+fn roles_of(configs: &Configs, values: &BTreeMap<String, String>) -> Result<Vec<String>, NodeError> {
+    let roles = items(configs, "process.roles");
+    let why = match roles.iter().find(|r| !["broker", "controller"].contains(&r.as_str())) {
+        Some(role) => format!("process.roles: unknown role {role:?}; expected broker, controller or both"),
+        None if !roles.is_empty() => return Ok(roles),
+        None if values.keys().any(|name| name.starts_with("zookeeper.")) => {
+            "process.roles must be broker, controller or both, because Weir does not use ZooKeeper. Also set \
+             controller.quorum.voters, controller.listener.names and the same cluster.id on all nodes"
+                .to_owned()
+        }
+        None => "process.roles must be broker, controller or both".to_owned(),
+    };
+    Err(NodeError::Setting(why))
 }
 
 /// The settings, and the defaults of a node without a config file.

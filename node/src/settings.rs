@@ -89,6 +89,20 @@ impl Settings {
         Settings::read_under(Path::new("/"), file, environment, sets)
     }
 
+    /// Like `read`, with the content of a file.
+    pub fn read_text(
+        text: &str,
+        environment: impl Iterator<Item = (String, String)>,
+        sets: &[String],
+    ) -> Result<Settings, Error> {
+        let mut settings = Settings::default();
+        let bad = |source| Error::BadLine { path: "--properties".into(), source };
+        for Property { name, value, .. } in properties::read(text.as_bytes()).map_err(bad)? {
+            settings.set(&name, &value, None);
+        }
+        settings.completed(Path::new("/"), &environment.collect_map(), sets)
+    }
+
     /// `root` contains the files that were mounted for a Kafka image.
     fn read_under(
         root: &Path,
@@ -97,16 +111,28 @@ impl Settings {
         sets: &[String],
     ) -> Result<Settings, Error> {
         let environment: BTreeMap<String, String> = environment.collect_map();
-        let is_container = environment.get(container::VARIABLE).is_some_and(|value| value == "true");
-        let mut settings = Settings { no_file: file.is_none(), is_container, ..Settings::default() };
-        let mounted =
-            (is_container && file.is_none()).then(|| container::mounted_config_file(root)).flatten();
+        let mut settings = Settings { no_file: file.is_none(), ..Settings::default() };
+        let mounted = (is_container(&environment) && file.is_none())
+            .then(|| container::mounted_config_file(root))
+            .flatten();
         if let Some(path) = file.or(mounted.as_deref()) {
             for Property { name, value, line } in read_file(path)? {
                 settings.set(&name, &value, Some(format!("{}, line {line}", path.display())));
             }
         }
-        for (variable, value) in &environment {
+        settings.completed(root, &environment, sets)
+    }
+
+    /// Adds the environment and `--set` to the settings of the file.
+    fn completed(
+        self,
+        root: &Path,
+        environment: &BTreeMap<String, String>,
+        sets: &[String],
+    ) -> Result<Settings, Error> {
+        let is_container = is_container(environment);
+        let mut settings = Settings { is_container, ..self };
+        for (variable, value) in environment {
             match container::setting_of_kafkas(variable) {
                 Some(name) if is_container => settings.set(&name, value, Some(variable.clone())),
                 Some(_) => {
@@ -116,7 +142,7 @@ impl Settings {
             }
         }
         let log_dirs_of_kafka = settings.values.get("log.dirs").or(settings.values.get("log.dir")).cloned();
-        for (variable, value) in &environment {
+        for (variable, value) in environment {
             if let Some(name) = setting_of_variable(variable) {
                 settings.set(&name, value, Some(variable.clone()));
             }
@@ -132,7 +158,7 @@ impl Settings {
         provided.map_err(|why| Error::NotProvided(settings.with_place(&why.to_string())))?;
         if is_container {
             let translated =
-                container::translate(&mut settings, &environment, root, log_dirs_of_kafka.as_deref());
+                container::translate(&mut settings, environment, root, log_dirs_of_kafka.as_deref());
             translated.map_err(Error::Container)?;
         }
         Ok(settings)
@@ -178,6 +204,10 @@ impl Settings {
         });
         format!("{place}{sentence}{}", unseen.unwrap_or_default())
     }
+}
+
+fn is_container(environment: &BTreeMap<String, String>) -> bool {
+    environment.get(container::VARIABLE).is_some_and(|value| value == "true")
 }
 
 /// Reads the properties of a file in order, with names and values trimmed.

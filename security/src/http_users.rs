@@ -52,6 +52,11 @@ impl HttpUsers {
         }
     }
 
+    /// Whether clients are also served without credentials and without TLS.
+    pub fn stays_open(&self) -> bool {
+        self.authenticator.services_stay_open
+    }
+
     /// None if the cluster requires credentials and does not accept these. A secret takes precedence over a certificate.
     pub async fn authenticate(
         &self,

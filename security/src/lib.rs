@@ -21,6 +21,7 @@ mod local_configs;
 mod log_levels;
 mod node_certificates;
 mod node_security;
+mod own_certificate;
 mod saved_stores;
 mod settings;
 mod settings_trial;
@@ -55,6 +56,7 @@ pub use local_configs::LocalConfigs;
 pub use log_levels::LogLevels;
 pub use node_certificates::{NodeCertificate, NodeCertificates};
 pub use node_security::{NodeSecurity, SecurityRefresh, Unsecured};
+pub use own_certificate::check_own_certificate;
 pub use settings::{unusable_client, unusable_setting};
 pub use unread_settings::UnreadSettings;
 

@@ -39,6 +39,8 @@ pub enum Unsecured {
     Link { listener: String, error: SecurityError },
     #[error("{0}")]
     Authorizer(String),
+    #[error("nodes with this certificate could not work together on listener {listener}: {why}")]
+    OwnCertificate { listener: String, why: String },
 }
 
 struct Listener {

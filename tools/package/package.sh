@@ -121,11 +121,11 @@ add_libraries() {
   for library in $(grep -oE '/[^ ]+' <<< "$list"); do install -D "$system$library" "$1$library"; done
 }
 
-# pack_layer NAME PATH: compresses the directory NAME. The image's user owns PATH, which is in the directory NAME-owned.
+# pack_layer NAME PATH...: compresses the directory NAME. The image's user owns each PATH, which is in the directory NAME-owned.
 pack_layer() {
   pack "$work/$1" > "$work/$1.tar"
   tar -C "$work/$1-owned" --sort=name --format=posix --pax-option=delete=atime,delete=ctime --mtime="@$SOURCE_DATE_EPOCH" \
-    --owner=65532 --group=65532 --numeric-owner -rf "$work/$1.tar" "$2"
+    --owner=65532 --group=65532 --numeric-owner -rf "$work/$1.tar" "${@:2}"
   gzip -nk "$work/$1.tar"
 }
 
@@ -192,9 +192,9 @@ image() {
   mkdir -p "$layer/etc/ssl/certs"
   cat /usr/share/ca-certificates/mozilla/*.crt > "$layer/etc/ssl/certs/ca-certificates.crt" ||
     { echo "the image needs root certificates: install the package ca-certificates" >&2; exit 1; }
-  # A volume that is mounted here gets its owner.
-  mkdir -p "$layer-owned/var/lib/weir"
-  pack_layer layer ./var/lib/weir
+  # A new volume gets the owner of its mount point. Compose files for Kafka's images have the other paths.
+  mkdir -p "$layer-owned"/{var/lib/weir,var/lib/kafka/data,bitnami/kafka}
+  pack_layer layer ./var/lib/weir ./var/lib/kafka ./bitnami
   write_image weir "$version" "weir-$version-ARCH.oci.tar" '"Entrypoint":["/usr/bin/weir"],"Cmd":["server"],
 "Env":['"$VARIABLES"'],"WorkingDir":"/","ExposedPorts":{"9092/tcp":{},"9644/tcp":{}},"Volumes":{"/var/lib/weir":{}}' layer
 }

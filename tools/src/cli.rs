@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 
 mod acl;
+mod apply;
 mod audit;
 mod balancer;
 mod broker;
@@ -36,6 +37,7 @@ mod user;
 pub mod values;
 
 pub use acl::{AclArgs, AclChangeArgs, AclCommand, AclPattern, AclResources};
+pub use apply::{ApplyArgs, ApplyOptions, ExportArgs};
 pub use audit::{AuditArgs, AuditCommand};
 pub use balancer::MaintenanceArgs;
 pub use broker::{BrokerArgs, BrokerCommand, BrokerIds, DrainArgs};
@@ -48,7 +50,10 @@ pub use function::{FunctionArgs, FunctionCommand, FunctionRunArgs};
 use grammar::dry_run;
 pub use grammar::{DryRunByDefault, command, parse};
 pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
-pub use kubernetes::{AutoscaleArgs, PreStopArgs};
+pub(crate) use kubernetes::object_name;
+pub use kubernetes::{
+    AutoscaleArgs, PreRollbackArgs, PreStopArgs, PreUpgradeArgs, ReconcileArgs, ReleaseArgs,
+};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorFailoverArgs,
     MirrorReplayArgs, MirrorRoleArgs, MirrorRollbackArgs, MirrorRunArgs, MirrorSwitchoverArgs,
@@ -135,6 +140,11 @@ pub enum Command {
     Security(SecurityArgs),
     /// Format and inspect the directories of a node, recover logs, and show storage autoscaling
     Storage(StorageArgs),
+    /// Make the cluster match a file that declares topics, users, ACLs and other objects
+    #[command(arg = dry_run())]
+    Apply(ApplyArgs),
+    /// Print the objects of a Weir or Kafka cluster as a file for `weir apply`, without secrets
+    Export(ExportArgs),
     /// Save the connection settings of clusters under names
     Profile(ProfileArgs),
     /// Produce one record for each line of standard input
@@ -171,6 +181,8 @@ impl Command {
             Command::Token(args) => &mut args.target,
             Command::Audit(args) => &mut args.target,
             Command::Storage(args) => &mut args.target,
+            Command::Apply(args) => &mut args.target,
+            Command::Export(args) => &mut args.target,
             Command::Profile(args) => &mut args.target,
             Command::Produce(args) => &mut args.target,
             Command::Consume(args) => &mut args.target,
@@ -185,8 +197,14 @@ pub struct ServerCommand {
     pub server: ServerArgs,
     /// Run a node for one test, with all services on free ports and a temporary directory. Print its addresses as
     /// JSON, and remove its data when standard input closes or a signal arrives
-    #[arg(long, conflicts_with_all = ["config", "dev", "check"])]
+    #[arg(long, conflicts_with_all = ["config", "properties", "dev", "check"])]
     pub ephemeral: bool,
+    /// Run no node, and wait for a signal. It keeps a container available for commands that need a stopped node
+    #[arg(long, conflicts_with_all = ["ephemeral", "check"])]
+    pub idle: bool,
+    /// With --check: also fail unless nodes with this certificate accept each other as super users
+    #[arg(long, requires = "check")]
+    pub as_super_user: bool,
 }
 
 #[derive(Debug, Args)]
@@ -194,6 +212,9 @@ pub struct ServerArgs {
     /// A server.properties file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// The content of such a file
+    #[arg(long, value_name = "TEXT", conflicts_with = "config")]
+    pub properties: Option<String>,
     /// Override a setting of the file and the environment; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub set: Vec<String>,

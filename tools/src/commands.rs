@@ -1,6 +1,7 @@
 //! The subcommands, one module each.
 
 pub mod acl;
+pub mod apply;
 pub mod audit;
 pub mod broker;
 pub mod cluster;
@@ -10,6 +11,7 @@ pub mod configuration;
 pub mod consume;
 pub mod controller;
 pub mod delivery;
+pub mod export;
 pub(crate) mod function;
 pub mod group;
 pub mod mirror;

@@ -2,6 +2,7 @@
 
 pub mod cli;
 pub mod client_config;
+mod cluster_file;
 pub mod commands;
 mod copied_batch;
 mod mirror_maker;
@@ -19,9 +20,9 @@ use host::Host;
 use crate::cli::{AuditCommand, Command, ConsumeArgs, ProduceArgs, RegistryOption, SchemaArgs, Target};
 use crate::commands::schema::connection::Settings;
 use crate::commands::{
-    acl, audit, broker, cluster, completions, config, configuration, consume, controller, delivery, function,
-    group, mirror, partition, produce, profile, quota, schema, security, storage, token, topic, transaction,
-    user,
+    acl, apply, audit, broker, cluster, completions, config, configuration, consume, controller, delivery,
+    export, function, group, mirror, partition, produce, profile, quota, schema, security, storage, token,
+    topic, transaction, user,
 };
 use crate::output::Output;
 
@@ -78,7 +79,21 @@ pub fn run(cli::Cli { mut command }: cli::Cli) -> Result<(), String> {
         Command::Security(args) => make_secure(args.command),
         Command::Storage(args) => show(&args.target, |client| Box::new(storage::run(client, args.command))),
         Command::Produce(args) => produce_records(args),
+        Command::Apply(args) => apply_file(args),
+        Command::Export(args) => export_file(&args),
     }
+}
+
+fn apply_file(cli::ApplyArgs { file, options, registry, target }: cli::ApplyArgs) -> Result<(), String> {
+    let (_, registry) = with_registry(&target, &registry)?;
+    show(&target, move |client| Box::new(async move { apply::run(client, registry, &file, options).await }))
+}
+
+fn export_file(cli::ExportArgs { registry, target }: &cli::ExportArgs) -> Result<(), String> {
+    let ((_, registry), format) = (with_registry(target, registry)?, target.format);
+    // The output has its text in both formats.
+    let as_text = Target { format: output::Format::Table, ..target.clone() };
+    show(&as_text, move |client| Box::new(export::run(client, registry, format)))
 }
 
 /// Only this command may auto-create a topic with its metadata request.
@@ -144,7 +159,10 @@ fn manage_schemas(args: SchemaArgs) -> Result<(), String> {
     write(&args.target, output)
 }
 
-fn with_registry(target: &Target, option: &RegistryOption) -> Result<(ClientConfig, Settings), String> {
+pub(crate) fn with_registry(
+    target: &Target,
+    option: &RegistryOption,
+) -> Result<(ClientConfig, Settings), String> {
     let (config, values) = client_config::with_values(target)?;
     let registry = Settings::new(option, &config, values);
     Ok((config, registry))

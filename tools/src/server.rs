@@ -24,6 +24,13 @@ const QUICK_BUILD: &str = "this is a quick build, which is not for measurements 
 /// Runs the server until a signal or a failure.
 pub fn run(command: &ServerCommand) -> Result<(), String> {
     let args = &command.server;
+    if command.idle {
+        write_note("no node runs; waiting for a signal");
+        return start_runtime()?
+            .block_on(host::real::until_stopped())
+            .map(drop)
+            .map_err(|error| error.to_string());
+    }
     let settings =
         if command.ephemeral { ephemeral::read_settings(&args.set)? } else { read_settings(args)? };
     if !args.check {
@@ -31,7 +38,7 @@ pub fn run(command: &ServerCommand) -> Result<(), String> {
     }
     let ended = match command.ephemeral {
         true => ephemeral::run(settings),
-        false => prepare(&settings).and_then(|plan| run_plan(args, plan)),
+        false => prepare(&settings).and_then(|plan| run_plan(command, plan)),
     };
     if let Err(why) = &ended
         && log::is_json()
@@ -44,8 +51,11 @@ pub fn run(command: &ServerCommand) -> Result<(), String> {
 }
 
 fn read_settings(args: &ServerArgs) -> Result<Settings, String> {
-    let mut settings =
-        Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())?;
+    let read = match &args.properties {
+        Some(text) => Settings::read_text(text, std::env::vars(), &args.set),
+        None => Settings::read(args.config.as_deref(), std::env::vars(), &args.set),
+    };
+    let mut settings = read.map_err(|e| e.to_string())?;
     settings.is_dev = args.dev;
     Ok(settings)
 }
@@ -63,7 +73,8 @@ pub(crate) fn read_plan(args: &ServerArgs) -> Result<Plan, String> {
     prepare(&read_settings(args)?)
 }
 
-fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), String> {
+fn run_plan(command: &ServerCommand, plan: Plan) -> Result<(), String> {
+    let args = &command.server;
     if let Some(why) = plan.obstacle() {
         return Err(why.to_owned());
     }
@@ -73,6 +84,7 @@ fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), String> {
             .block_on(async { plan.check(&host::real::host(), args.files_may_be_missing, &mut notes).await });
         notes.iter().for_each(|note| write_note(note));
         return checked
+            .and_then(|()| if command.as_super_user { plan.check_own_certificate() } else { Ok(()) })
             .map(|()| write_note("a node can start with these settings"))
             .map_err(|error| error.to_string());
     }

@@ -148,6 +148,13 @@ impl BrokerConfig {
         of_all.chain(of_listeners).collect_map()
     }
 
+    /// Whether other nodes may send their private requests to this listener.
+    pub fn is_for_nodes(&self, listener: &str) -> bool {
+        let extra = || self.server.list("weir.inter.broker.extra.listeners");
+        self.inter_broker_listener == listener
+            || extra().iter().any(|name| name.eq_ignore_ascii_case(listener))
+    }
+
     /// The security protocol of the inter-broker listener.
     pub fn inter_broker_protocol(&self) -> SecurityProtocol {
         let own = self.listeners.iter().find(|listener| listener.name == self.inter_broker_listener);

@@ -13,7 +13,7 @@ use crate::broker::Broker;
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {
     let is_from_node = cx.relayed_by().is_none()
-        && cx.listener().name == broker.config.inter_broker_listener
+        && broker.config.is_for_nodes(&cx.listener().name)
         && cx.allowed(Operation::ClusterAction, Resource::CLUSTER);
     if !is_from_node {
         return Reply::Close("only nodes may send this request, on the inter-broker listener");

@@ -47,7 +47,7 @@ pub trait Relayed: Request {
 pub fn is_relayed(broker: &Broker, cx: &Context) -> bool {
     let is_relayed = cx.client_id.as_deref() == Some(RELAY_CLIENT_ID)
         && cx.relayed_by().is_none()
-        && cx.listener().name == broker.config.inter_broker_listener
+        && broker.config.is_for_nodes(&cx.listener().name)
         && cx.allowed(Operation::ClusterAction, Resource::CLUSTER);
     if is_relayed {
         // Exempts the connection from request quotas. It carries the requests of all clients.

@@ -30,6 +30,7 @@ const ALL_BROKERS: &str = "default";
 pub const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const DYNAMIC_BROKER_CONFIG: i8 = 2;
 pub const DEFAULT_CONFIG: i8 = 5;
+pub(crate) const DYNAMIC_GROUP_CONFIG: i8 = 8;
 /// A Weir extension.
 const DYNAMIC_MIRROR_CONFIG: i8 = 100;
 /// The sources of configs that are set on the entity itself.
@@ -143,6 +144,27 @@ pub async fn set_values(
     Ok(configs.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))).collect_map())
 }
 
+/// The configs that are set on each of these topics or groups, without secrets.
+pub async fn set_on_each(
+    client: &Client,
+    kind: EntityKind,
+    names: Vec<Str>,
+) -> Result<Vec<(Str, BTreeMap<String, String>)>, AdminError> {
+    const ENTITIES_PER_REQUEST_MAX: usize = 500;
+    let mut all = Vec::new();
+    for some in names.chunks(ENTITIES_PER_REQUEST_MAX) {
+        for result in client.call(&describe_request(kind, some.to_vec(), &[])).await?.results {
+            let entity = format!("{} {}", word(kind), result.resource_name);
+            check_resource(&entity, result.error_code, result.error_message.as_ref())?;
+            let is_own = |source| [DYNAMIC_TOPIC_CONFIG, DYNAMIC_GROUP_CONFIG].contains(source);
+            let own = result.configs.iter().filter(|it| is_own(&it.config_source));
+            let values = own.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
+            all.push((result.resource_name.detached(), values.collect_map()));
+        }
+    }
+    Ok(all)
+}
+
 /// The value of a config for each topic that has one, and whose configs the user may describe.
 pub async fn of_all_topics(client: &Client, key: &str) -> Result<BTreeMap<Str, Str>, AdminError> {
     const TOPICS_PER_REQUEST_MAX: usize = 1000;
@@ -222,7 +244,7 @@ pub fn source(code: i8) -> &'static str {
         DEFAULT_CONFIG => "DEFAULT_CONFIG",
         6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
         7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
-        8 => "DYNAMIC_GROUP_CONFIG",
+        DYNAMIC_GROUP_CONFIG => "DYNAMIC_GROUP_CONFIG",
         DYNAMIC_MIRROR_CONFIG => "DYNAMIC_MIRROR_CONFIG",
         _ => "UNKNOWN",
     }

@@ -8,6 +8,7 @@ pub mod balance;
 pub mod balancer;
 mod broadcast;
 mod call;
+pub mod claims;
 pub mod client;
 pub mod cluster_state;
 pub mod configs;

@@ -1,10 +1,13 @@
 //! Reads and changes the quotas of users, client ids, IP addresses and topics.
 
-use protocol::Str;
+use std::collections::BTreeMap;
+
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use protocol::{CollectMap, Str};
 
+use crate::claims::QuotaEntity;
 use crate::client::Client;
 use crate::error::check;
 use crate::{AdminError, ErrorKind};
@@ -46,6 +49,18 @@ pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, AdminErro
     let response = client.call(&DescribeClientQuotasRequest::default()).await?;
     check("cannot list quotas", response.error_code, response.error_message.as_ref())?;
     Ok(response.entries.unwrap_or_default())
+}
+
+/// The value of each quota.
+pub async fn by_entity(client: &Client) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, AdminError> {
+    let read = |entry: DescribedQuotas| {
+        let parts = entry
+            .entity
+            .iter()
+            .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)));
+        (parts.collect_map(), entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect_map())
+    };
+    Ok(describe(client).await?.into_iter().map(read).collect_map())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Calls about access keys, streams, owners and configurations. Any broker serves them.
+//! Calls about access keys, streams, owners, configurations and claims. Any broker serves them.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde::{Deserialize, Serialize};
 
 use crate::access_keys::AccessKey;
+use crate::claims::{ClaimChange, Claims};
 use crate::configurations::{Catalog, Plan, RevisionId};
 use crate::ownership::Ownership;
 use crate::streams::{StoredShards, StreamSummary};
@@ -37,6 +38,26 @@ crate::calls! {
     pub Reboot -> Result<(), Refusal>;
     /// None if this broker serves no schema registry.
     pub FindRegistry -> Result<Option<RegistryPort>, Refusal>;
+    pub ReadClaims -> Result<Claims, Refusal>;
+    pub ChangeClaims { changes: Vec<ClaimChange> } -> Result<(), Refusal>;
+    /// Returns the salt of each SCRAM credential of these users.
+    pub ReadSalts { users: Vec<String> } -> Result<Vec<Salt>, Refusal>;
+    /// Returns for each secret whether the cluster has it.
+    pub CompareSecrets { secrets: Vec<Secret> } -> Result<Vec<bool>, Refusal>;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Salt {
+    pub user: String,
+    pub mechanism: i8,
+    pub salt: Vec<u8>,
+    pub iterations: i32,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Secret {
+    Password { user: String, mechanism: i8, salted: Vec<u8> },
+    OfDelivery { delivery: String, name: String, value: String },
 }
 
 /// Where the schema registry of a broker listens.
@@ -47,12 +68,20 @@ pub struct RegistryPort {
 }
 
 /// The changes that a broker can check without making them.
-const VALIDATED: [&str; 4] =
-    [CreateKey::NAME, DeleteKey::NAME, StoreRevision::NAME, DeleteConfiguration::NAME];
+const VALIDATED: [&str; 5] =
+    [CreateKey::NAME, DeleteKey::NAME, StoreRevision::NAME, DeleteConfiguration::NAME, ChangeClaims::NAME];
 
 /// Only these calls are repeated after a lost response.
-const READS: &[&str] =
-    &[ListKeys::NAME, ListStreams::NAME, Shards::NAME, ListConfigurations::NAME, ReadRevision::NAME];
+const READS: &[&str] = &[
+    ListKeys::NAME,
+    ListStreams::NAME,
+    Shards::NAME,
+    ListConfigurations::NAME,
+    ReadRevision::NAME,
+    ReadClaims::NAME,
+    ReadSalts::NAME,
+    CompareSecrets::NAME,
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {

@@ -1,5 +1,6 @@
 //! Lists, creates and deletes SCRAM users. Only the salted password is sent to the cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::client::Client;
 use crate::error::{check, check_resource};
 use crate::pasted;
 use crate::permissions::{self, Operation};
+use crate::service::{self, CompareSecrets, ReadSalts, Salt, Secret};
 use crate::{AdminError, ErrorKind, access_keys, acls, deliveries};
 
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
@@ -63,6 +65,39 @@ pub async fn set(client: &Client, credentials: Vec<ScramCredentialUpsertion>) ->
     Ok(())
 }
 
+pub async fn delete_credential(client: &Client, name: &str, mechanism: i8) -> Result<(), AdminError> {
+    let deletions = vec![ScramCredentialDeletion { name: Str::from(name), mechanism, ..Default::default() }];
+    alter(client, name, AlterUserScramCredentialsRequest { deletions, ..Default::default() }).await
+}
+
+/// The users and mechanisms for which the cluster has these passwords.
+pub async fn matching(
+    client: &Client,
+    passwords: &BTreeMap<&str, &str>,
+) -> Result<BTreeSet<(String, i8)>, AdminError> {
+    const USERS_PER_CALL_MAX: usize = 200;
+    let mut matching = BTreeSet::new();
+    let names: Vec<String> = passwords.keys().map(ToString::to_string).collect();
+    for users in names.chunks(USERS_PER_CALL_MAX) {
+        let salts = service::send(client, &ReadSalts { users: users.to_vec() }).await?;
+        let secret = |it: &Salt| {
+            let iterations = NonZeroU32::new(it.iterations.cast_unsigned()).unwrap_or(DEFAULT_ITERATIONS);
+            let known = ScramMechanism::from_code(it.mechanism).zip(passwords.get(it.user.as_str()));
+            let salted = known.map(|(how, password)| salted_password(how, password, &it.salt, iterations));
+            Secret::Password {
+                user: it.user.clone(),
+                mechanism: it.mechanism,
+                salted: salted.unwrap_or_default(),
+            }
+        };
+        let equal =
+            service::send(client, &CompareSecrets { secrets: salts.iter().map(secret).collect() }).await?;
+        let found = salts.into_iter().zip(equal).filter(|(_, is_equal)| *is_equal);
+        matching.extend(found.map(|(it, _)| (it.user, it.mechanism)));
+    }
+    Ok(matching)
+}
+
 /// Deletes all credentials of a user. Returns the name, which is trimmed unless it exists as given.
 pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, AdminError> {
     let users = list(client).await?;
@@ -83,13 +118,7 @@ pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, Admin
         access_keys::delete(client, &key.id).await?;
     }
     for info in users.into_iter().find(|user| user.user == *name).unwrap_or_default().credential_infos {
-        let deletion = ScramCredentialDeletion {
-            name: Str::from(name),
-            mechanism: info.mechanism,
-            ..Default::default()
-        };
-        let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
-        alter(client, name, request).await?;
+        delete_credential(client, name, info.mechanism).await?;
     }
     Ok(name)
 }

@@ -1,11 +1,12 @@
 //! The checks of `weir server --check` that read files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use broker::BrokerConfig;
 use host::Host;
+use protocol::config::SecurityProtocol;
 use replica::cluster::metadata_cache::MetadataCache;
 
 use super::{Plan, properties_of};
@@ -29,10 +30,22 @@ impl Plan {
             _ => notes.extend(self.check_security(host)?),
         }
         if let Some(config) = &self.broker {
+            notes.extend(note_about_services(config));
             notes.extend(operations::check_overridden_settings(host, config).await);
             notes.extend(remote_storage::check(host, &config.server, files_may_be_missing)?);
         }
         Ok(())
+    }
+
+    /// Checks that other nodes with the same certificate would accept this one as a super user.
+    pub fn check_own_certificate(&self) -> Result<(), NodeError> {
+        let checks = self.missing_file().is_none();
+        Ok(checks.then(|| security::check_own_certificate(&self.properties())).transpose().map(drop)?)
+    }
+
+    fn properties(&self) -> BTreeMap<String, String> {
+        let of_broker = self.broker.as_ref().map(BrokerConfig::properties);
+        of_broker.or(self.controller.as_ref().map(properties_of)).unwrap_or_default()
     }
 
     /// Loads the security configuration as start-up would. Returns notices about certificates that expire soon.
@@ -58,9 +71,27 @@ impl Plan {
     /// The path of a configured keystore or truststore that does not exist.
     fn missing_file(&self) -> Option<String> {
         const STORES: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
-        let of_broker = self.broker.as_ref().map(BrokerConfig::properties);
-        let properties = of_broker.or(self.controller.as_ref().map(properties_of)).unwrap_or_default();
-        let stores = properties.into_iter().filter(|(name, _)| STORES.iter().any(|end| name.ends_with(end)));
+        let stores =
+            self.properties().into_iter().filter(|(name, _)| STORES.iter().any(|end| name.ends_with(end)));
         stores.map(|(_, path)| path).find(|path| !path.is_empty() && !Path::new(path).exists())
     }
+}
+
+/// A service requires credentials as soon as one listener does, which surprises those who add such a listener.
+fn note_about_services(config: &BrokerConfig) -> Option<String> {
+    const SETTING: &str = "weir.services.anonymous.enable";
+    http_port::ALL.iter().find(|port| !config.server.string(port.address).is_empty())?;
+    if config.server.bool(SETTING) {
+        return Some(format!(
+            "{SETTING}=true: the schema registry and the AWS listener also serve clients without credentials; remove \
+             it when all clients authenticate"
+        ));
+    }
+    config.listeners.iter().find(|it| it.protocol == SecurityProtocol::Plaintext)?;
+    let secured = config.listeners.iter().find(|it| it.protocol != SecurityProtocol::Plaintext)?;
+    Some(format!(
+        "the schema registry and the AWS listener require credentials if listener {} authenticates its clients, \
+         although another listener is open; set {SETTING}=true to keep serving their present clients",
+        secured.name
+    ))
 }

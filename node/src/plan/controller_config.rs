@@ -15,13 +15,11 @@ use crate::NodeError;
 /// The advertised address of this node's first controller listener, to which other controllers connect.
 fn advertised_address(
     configs: &Configs,
-    listeners: &[Endpoint],
-    names: &[String],
+    own: Option<&Endpoint>,
     quorum: &Quorum,
 ) -> Result<Option<String>, NodeError> {
     let advertised = items(configs, "advertised.listeners").join(",");
     let advertised = parse_listeners("advertised.listeners", &advertised)?;
-    let own = listeners.iter().find(|listener| names.contains(&listener.name));
     let endpoint = own.map(|own| advertised.iter().find(|endpoint| endpoint.name == own.name).unwrap_or(own));
     match endpoint {
         // With 127.0.0.1, every other controller would connect to itself.
@@ -43,8 +41,11 @@ pub(super) fn controller_config(
     map: &SecurityProtocols,
     quorum: &Quorum,
 ) -> Result<ControllerConfig, NodeError> {
+    // Nodes connect to the first of `controller.listener.names`, whatever the order of `listeners`.
+    let own: Vec<&Endpoint> =
+        names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
     let mut listen = Vec::new();
-    for listener in listeners.iter().filter(|l| names.contains(&l.name)) {
+    for listener in &own {
         let protocol = map.of(&listener.name)?;
         listen.push(Listen {
             name: Str::from(listener.name.as_str()),
@@ -66,7 +67,7 @@ pub(super) fn controller_config(
         voters: quorum.voters.clone(),
         joining: Joining {
             bootstrap_servers: quorum.bootstrap.clone(),
-            advertised_address: advertised_address(configs, listeners, names, quorum)?,
+            advertised_address: advertised_address(configs, own.first().copied(), quorum)?,
             auto_join: configs.bool("controller.quorum.auto.join.enable"),
         },
         listeners: listen,

@@ -54,9 +54,9 @@ pub(super) fn check(server: &Configs) -> Result<(), NodeError> {
 /// Makes the broker serve the calls of users and workers.
 pub fn attach_dispatcher(broker: &Broker, registry: &Arc<Registry>) -> Arc<Dispatcher> {
     let dispatcher = dispatcher_of(broker, Arc::clone(registry));
-    let (called, listener) = (Arc::clone(&dispatcher), broker.config.inter_broker_listener.clone());
+    let (called, config) = (Arc::clone(&dispatcher), broker.config.clone());
     broker.set_delivery_calls(Box::new(move |cx, call| {
-        let (dispatcher, is_inter_broker) = (Arc::clone(&called), cx.listener().name == listener);
+        let (dispatcher, is_inter_broker) = (Arc::clone(&called), config.is_for_nodes(&cx.listener().name));
         Box::pin(async move { dispatcher.call(&cx, is_inter_broker, &call).await })
     }));
     let watched = Arc::clone(&dispatcher);

@@ -33,5 +33,5 @@ pub use table::{
     Definitions, Synonym, broker_quota, client_metrics, group, group_synonym, ip, is_without_effect, mirror,
     server, topic, topic_quota, topic_synonyms, user,
 };
-pub use unread::{unread_dynamic_settings, unread_settings};
+pub use unread::{READ_AT_START, unread_dynamic_settings, unread_settings};
 pub use value::{ConfigError, Value, duration_ms};

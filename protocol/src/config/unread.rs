@@ -21,8 +21,8 @@ const OF_MECHANISMS: [&str; 3] =
 const OF_CONNECTIONS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 /// These can only name the built-in behaviour, so their place does not matter.
 const BUILT_IN: [&str; 2] = ["principal.builder.class", "security.providers"];
-/// Kafka can change these while it runs.
-const READ_AT_START: [&str; 6] = [
+/// Kafka can change these while it runs. Weir ignores their dynamic values.
+pub const READ_AT_START: [&str; 6] = [
     "listener.security.protocol.map",
     "listeners",
     "num.recovery.threads.per.data.dir",

@@ -15,6 +15,8 @@ pub struct Authenticator {
     /// The listeners with TLS or SASL, except for the inter-broker listener.
     pub for_clients: Vec<LiveSecurity>,
     pub for_brokers: Option<LiveSecurity>,
+    /// `weir.services.anonymous.enable`. The console ignores it.
+    pub services_stay_open: bool,
 }
 
 impl Authenticator {

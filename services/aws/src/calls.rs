@@ -1,6 +1,8 @@
 //! Serves the calls of `admin::service`, which reach every broker through the Kafka protocol.
 
+mod claims;
 mod ownership;
+mod secrets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +44,10 @@ enum Received {
     RestoreDefault(service::RestoreDefault),
     Reboot,
     FindRegistry,
+    ReadClaims,
+    ChangeClaims(service::ChangeClaims),
+    ReadSalts(service::ReadSalts),
+    CompareSecrets(service::CompareSecrets),
     /// Checks a change without making it.
     Validate(Box<Received>),
 }
@@ -86,8 +92,8 @@ impl Store {
 }
 
 fn can_be_validated(call: &Received) -> bool {
-    use Received::{CreateKey, DeleteConfiguration, DeleteKey, StoreRevision};
-    matches!(call, CreateKey(_) | DeleteKey(_) | StoreRevision(_) | DeleteConfiguration(_))
+    use Received::{ChangeClaims, CreateKey, DeleteConfiguration, DeleteKey, StoreRevision};
+    matches!(call, CreateKey(_) | DeleteKey(_) | StoreRevision(_) | DeleteConfiguration(_) | ChangeClaims(_))
 }
 
 fn name_of(call: &Received) -> &'static str {
@@ -105,12 +111,22 @@ fn name_of(call: &Received) -> &'static str {
         Received::Restore(_) | Received::RestoreDefault(_) => "RestoreServiceState",
         Received::Reboot => "RebootBroker",
         Received::FindRegistry => "FindRegistry",
+        Received::ReadClaims => "ReadClaims",
+        Received::ChangeClaims(_) => "ChangeClaims",
+        Received::ReadSalts(_) | Received::CompareSecrets(_) => "CompareSecrets",
         Received::Validate(change) => name_of(change),
     }
 }
 
 async fn serve(user: &User, call: Received) -> Result<Bytes> {
-    if matches!(call, Received::ListKeys | Received::ListConfigurations | Received::ReadRevision(_)) {
+    if matches!(
+        call,
+        Received::ListKeys
+            | Received::ListConfigurations
+            | Received::ReadRevision(_)
+            | Received::ReadSalts(_)
+            | Received::CompareSecrets(_)
+    ) {
         // The user's last change may have passed another broker. Without a controller, the known state is the best one.
         let _ = user.store.catch_up().await;
     }
@@ -148,6 +164,12 @@ async fn serve(user: &User, call: Received) -> Result<Bytes> {
             reply(call, ())
         }
         Received::FindRegistry => reply(&service::FindRegistry, user.store.registry_port.get().copied()),
+        Received::ReadClaims => reply(&service::ReadClaims, claims::read(user).await?),
+        Received::ChangeClaims(call) => {
+            claims::change(user, &call.changes).await.map(|()| reply(call, ()))?
+        }
+        Received::ReadSalts(call) => reply(call, secrets::salts(user, &call.users)?),
+        Received::CompareSecrets(call) => reply(call, secrets::compare(user, &call.secrets)),
         Received::Validate(_) => unreachable!("`respond` has unwrapped it"),
         Received::Reboot => {
             user.check_cluster(Operation::Alter)?;

@@ -66,10 +66,10 @@ pub fn serve(store: Arc<Store>, config: ListenerConfig) -> host::Task<std::io::R
 
 async fn open(store: Arc<Store>, config: ListenerConfig) -> std::io::Result<SocketAddr> {
     const VALID: &str = "the names are valid, and a node has one such listener";
-    let tls = config
-        .tls
-        .clone()
-        .map(|security| Tls { config: Box::new(move || security.tls()), is_optional: false });
+    let tls = config.tls.clone().map(|security| Tls {
+        config: Box::new(move || security.tls()),
+        is_optional: config.authenticator.services_stay_open,
+    });
     let mut listener =
         Listener::bind(&config.host, &config.address, ListenerOptions { tls, has_http2: true }).await?;
     listener.connections_per_address_max = CONNECTIONS_PER_ADDRESS_MAX;
@@ -220,7 +220,12 @@ impl Site {
         let claim = match self.config.authenticator.identify(None, &[]).user {
             _ if !self.store.broker.is_ready() => Kind::Unavailable.fail("This node is starting or stopping"),
             Some(Visitor::Anonymous) => self.check_anonymous(peer, head).map(|()| None),
-            _ => signature::claim(&self.store, api, head).map(Some).map_err(audited),
+            _ => match signature::claim(&self.store, api, head) {
+                Err(_) if self.config.authenticator.services_stay_open => {
+                    self.check_anonymous(peer, head).map(|()| None)
+                }
+                claim => claim.map(Some).map_err(audited),
+            },
         };
         let body = self
             .requests

@@ -44,10 +44,10 @@ struct Site {
 
 /// Opens the port, starts to read the topic, and returns the bound address.
 pub async fn serve(registry: &Arc<Registry>, config: ListenerConfig) -> io::Result<SocketAddr> {
-    let tls = config
-        .tls
-        .clone()
-        .map(|security| Tls { config: Box::new(move || security.tls()), is_optional: false });
+    let tls = config.tls.clone().map(|security| Tls {
+        config: Box::new(move || security.tls()),
+        is_optional: config.users.stays_open(),
+    });
     let listener =
         Listener::bind(&registry.host, &config.address, ListenerOptions { tls, has_http2: false }).await?;
     Ok(start(registry, config, listener))
@@ -90,6 +90,7 @@ impl Site {
         source::check_origin(head)?;
         let secret = source::secret(&head.headers);
         let user = self.config.users.authenticate(secret, &peer.certificates, peer.address).await;
+        let user = user.or(self.config.users.stays_open().then_some(Principal::ANONYMOUS));
         let user = user.ok_or_else(|| RegistryError::new(401, "Unauthorized"))?;
         if user == Principal::ANONYMOUS && self.is_on_loopback {
             source::check_host(&head.headers, &self.config.hosts)?;

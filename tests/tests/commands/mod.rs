@@ -2,6 +2,7 @@
 
 mod acl_import;
 mod admin;
+mod apply;
 mod basics;
 mod cluster;
 mod cluster_size;

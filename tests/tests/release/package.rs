@@ -1,5 +1,7 @@
 //! Tests outside the checkout that each package and each container image serves a client.
 
+mod securing;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
@@ -129,6 +131,13 @@ fn each_package_serves_a_client_away_from_the_checkout() {
     // Helm looks for it by this name.
     assert!(chart.lines().any(|name| name == "weir/Chart.yaml"), "{chart}");
     assert!(std::fs::metadata(packages.file(".oci.tar")).unwrap().len() < IMAGE_BYTES_MAX);
+}
+
+#[test]
+fn three_nodes_of_the_debian_package_are_secured_while_they_run() {
+    if can_run_images() && runtimes::have("kcat") {
+        securing::secure_running_nodes(&Packages::make().file(".deb"));
+    }
 }
 
 fn packages_require_the_cpp_library(packages: &Packages) {

@@ -376,3 +376,19 @@ fn an_expiring_certificate_is_reported_by_the_check_and_by_a_metric() {
         checked.err
     );
 }
+
+#[test]
+fn the_check_of_the_chart_refuses_a_certificate_that_is_no_super_user() {
+    let cluster = Secured::start(1, &[]);
+    let file = cluster.dir.join("server-1.properties").display().to_string();
+    let check = |users: &str| {
+        let users = format!("super.users={users}");
+        tests::command::weir(
+            "",
+            &["server", "--check", "--as-super-user", "--config", &file, "--set", &users],
+        )
+    };
+    assert_eq!(check("User:node").code, 0);
+    let refused = check("User:admin");
+    assert!(refused.code != 0 && refused.err.contains("User:node"), "{refused:?}");
+}

@@ -53,6 +53,12 @@ pub(crate) fn schema(text: &str) -> String {
     format!("{schema:#}\n")
 }
 
+/// The names of the settings that the chart keeps out of ConfigMaps and arguments, one on each line.
+pub(crate) fn secret_settings() -> String {
+    let secrets = config::server().iter().filter(|d| d.kind == Type::Password);
+    std::collections::BTreeSet::from_iter(secrets.map(|d| format!("{}\n", d.name))).into_iter().collect()
+}
+
 /// Numbers and booleans may also be strings, because large numbers would otherwise lose digits.
 fn value(definition: &Definition) -> Value {
     let mut value = match definition.kind {

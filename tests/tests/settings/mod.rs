@@ -18,6 +18,7 @@ mod page;
 
 const PAGE: &str = "docs/reference/settings.md";
 const SCHEMA: &str = "helm/values.schema.json";
+const SECRETS: &str = "helm/files/secret-settings.txt";
 const LIST: &str = "protocol/schema/configs-without-effect.txt";
 
 /// The directories of the code that reads settings: every crate that ships, except `protocol`, which defines them.
@@ -151,14 +152,13 @@ fn the_page_of_settings_shows_the_tables() {
 
 #[test]
 fn the_chart_knows_the_settings() {
-    let path = root().join(SCHEMA);
-    let text = std::fs::read_to_string(&path).unwrap();
-    let expected = chart::schema(&text);
-    if is_to_be_written() {
-        std::fs::write(&path, &expected).unwrap();
-        return;
+    let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap();
+    for (file, expected) in [(SCHEMA, chart::schema(&read(SCHEMA))), (SECRETS, chart::secret_settings())] {
+        if is_to_be_written() {
+            std::fs::write(root().join(file), &expected).unwrap();
+        }
+        assert!(read(file) == expected, "{file} is out of date: run `make settings`");
     }
-    assert!(text == expected, "{SCHEMA} is out of date: run `make settings`");
 }
 
 #[test]

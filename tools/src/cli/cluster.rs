@@ -47,9 +47,18 @@ pub enum ClusterCommand {
     Maintenance(super::MaintenanceArgs),
     /// Restart nodes one at a time, waiting until each is safe to stop and then until it is back in sync
     RollingRestart(RollingRestartArgs),
-    /// Scale a StatefulSet to the wanted number of brokers, until a signal. The Helm chart runs this command
+    /// Scale a StatefulSet to the wanted number of brokers, until a signal
     #[command(arg = super::dry_run())]
     Autoscale(super::AutoscaleArgs),
+    /// Keep the brokers, volumes and objects of a release as its values say, until a signal. The Helm chart runs this command
+    #[command(arg = super::dry_run())]
+    Reconcile(super::ReconcileArgs),
+    /// Check the values that cannot change, and keep the number of brokers. The Helm chart runs this command
+    #[command(arg = super::dry_run())]
+    PreUpgrade(super::PreUpgradeArgs),
+    /// Drain the brokers that a rollback removes. The Helm chart runs this command
+    #[command(arg = super::dry_run())]
+    PreRollback(super::PreRollbackArgs),
     /// Begin the maintenance of a broker if a rollout is stopping its pod. The Helm chart runs this command
     #[command(arg = super::dry_run())]
     PreStop(super::PreStopArgs),

@@ -15,7 +15,7 @@ pub enum SecurityCommand {
     /// Generate a certificate authority, and a certificate and configuration for each node and an administrator
     #[command(visible_alias = "create")]
     Init {
-        /// Output directory; must not exist yet
+        /// Output directory. The nodes keep their data beside it in weir-data, or in /var/lib/weir if it is in /etc
         dir: PathBuf,
         /// Id, advertised host name and client port of a node; may be repeated. The controller and inter-broker
         /// listeners use the next two ports

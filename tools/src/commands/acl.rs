@@ -118,21 +118,14 @@ type Rights = BTreeMap<(ResourceType, String, i8), BTreeSet<Operation>>;
 
 /// The requested operations for each resource.
 fn rights(args: &AclChangeArgs) -> Result<Rights, String> {
-    use Operation::{Create, Describe, IdempotentWrite, Read, Write};
     let requested =
         args.operations.iter().map(|text| operation_of(text)).collect::<Result<BTreeSet<_>, _>>()?;
     let mut rights = rights_of_delivery(args)?;
     let pattern = code_of(args.resources.resource_pattern_type);
     let reads = args.consumer || args.delivery.is_some();
     for (kind, name) in named(&args.resources) {
-        let of_roles: &[Operation] = match kind {
-            ResourceType::Topic if args.producer && reads => &[Write, Describe, Create, Read],
-            ResourceType::Topic if args.producer => &[Write, Describe, Create],
-            ResourceType::Topic if reads => &[Read, Describe],
-            ResourceType::Group if args.consumer => &[Read],
-            ResourceType::TransactionalId if args.producer => &[Write, Describe],
-            _ => &[],
-        };
+        let consumes = if kind == ResourceType::Topic { reads } else { args.consumer };
+        let of_roles = operations_of_role(kind, args.producer, consumes);
         let mut operations = requested.clone();
         operations.extend(of_roles);
         if operations.is_empty() && !is_role(args) {
@@ -143,7 +136,7 @@ fn rights(args: &AclChangeArgs) -> Result<Rights, String> {
     }
     if args.idempotent {
         let cluster = (ResourceType::Cluster, Resource::CLUSTER.name.to_owned(), pattern);
-        rights.entry(cluster).or_default().insert(IdempotentWrite);
+        rights.entry(cluster).or_default().insert(Operation::IdempotentWrite);
     }
     match rights.is_empty() {
         true => Err(
@@ -151,6 +144,19 @@ fn rights(args: &AclChangeArgs) -> Result<Rights, String> {
                 .to_owned(),
         ),
         false => Ok(rights),
+    }
+}
+
+/// What a producer, a consumer or both need on a resource.
+pub(crate) fn operations_of_role(kind: ResourceType, produces: bool, consumes: bool) -> &'static [Operation] {
+    use Operation::{Create, Describe, Read, Write};
+    match kind {
+        ResourceType::Topic if produces && consumes => &[Write, Describe, Create, Read],
+        ResourceType::Topic if produces => &[Write, Describe, Create],
+        ResourceType::Topic if consumes => &[Read, Describe],
+        ResourceType::Group if consumes => &[Read],
+        ResourceType::TransactionalId if produces => &[Write, Describe],
+        _ => &[],
     }
 }
 
@@ -238,7 +244,13 @@ async fn add(client: &Client, args: &AclChangeArgs) -> Result<Output, String> {
     }
     let AclResources { topics, groups, transactional_ids, .. } = &args.resources;
     let names = topics.iter().chain(groups).chain(transactional_ids);
-    names.filter_map(|name| star_hint(name)).for_each(|hint| output.note(hint));
+    names.clone().filter_map(|name| star_hint(name)).for_each(|hint| output.note(hint));
+    // The subject of a certificate has commas too.
+    let principals =
+        args.allow_principals.iter().chain(&args.deny_principals).filter(|it| it.contains(",User:"));
+    for name in names.filter(|it| it.contains(',')).chain(principals) {
+        output.note(format!("{name} counts as one name; repeat the option to give several"));
+    }
     Ok(output)
 }
 

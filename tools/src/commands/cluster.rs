@@ -25,8 +25,9 @@ mod balancer;
 mod dump_metadata;
 mod features;
 mod health;
-mod pre_stop;
+mod hooks;
 pub(crate) mod rebalance;
+mod reconcile;
 mod rolling_restart;
 mod size;
 
@@ -47,7 +48,10 @@ pub async fn run(client: Client, wait_limit: WaitLimit, args: ClusterArgs) -> Re
             rolling_restart::run(&client, wait_limit, &args.target, &restart).await
         }
         ClusterCommand::Autoscale(args) => autoscale::run(&client, &args).await,
-        ClusterCommand::PreStop(args) => pre_stop::run(&client, &args).await,
+        ClusterCommand::Reconcile(wanted) => reconcile::run(&client, &args.target, &wanted).await,
+        ClusterCommand::PreUpgrade(args) => hooks::pre_upgrade(&client, &args).await,
+        ClusterCommand::PreRollback(args) => hooks::pre_rollback(&client, wait_limit, &args).await,
+        ClusterCommand::PreStop(args) => hooks::pre_stop(&client, &args).await,
         ClusterCommand::Restore(args) => restore::cluster::run(&client, wait_limit, args).await,
         ClusterCommand::Size(args) => size::run(&client, &args).await,
         ClusterCommand::DumpMetadata { directory, controller } => {

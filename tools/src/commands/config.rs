@@ -1,11 +1,13 @@
 //! `weir config`: describes, sets and deletes the configs of topics, brokers, groups, client metrics subscriptions and
 //! mirrors.
 
+use admin::AdminError;
 use admin::client::{Client, check_code};
 use admin::configs::{
     APPEND, DEFAULT_CONFIG, DELETE, Entity, EntityKind, SET, SUBTRACT, alterable, describe_configs, effects,
     every_entity, send_or_force, source, word,
 };
+use protocol::CollectMap;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use serde_json::{Value, json};
@@ -165,8 +167,35 @@ pub(super) async fn alter(
     for effect in Box::pin(effects::of_change(client, entity, &configs)).await {
         output.note(effect);
     }
+    if entity.kind == EntityKind::Broker {
+        output
+            .remarks
+            .notes
+            .extend(client.aside(ignored(client, entity, &configs)).await.unwrap_or_default());
+    }
     send_or_force(client, entity, configs, client.is_dry_run, force).await?;
     Ok(output)
+}
+
+/// A note for each setting that a broker of Weir would store, but not read.
+async fn ignored(
+    client: &Client,
+    entity: &Entity,
+    changes: &[AlterableConfig],
+) -> Result<Vec<String>, AdminError> {
+    let any = client.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id).min();
+    let id = entity.name.parse().ok().or(any).unwrap_or_default();
+    let broker = Entity { kind: EntityKind::Broker, name: id.to_string() };
+    let present = describe_configs(client, &broker, &[]).await?.pop().unwrap_or_default().configs;
+    if !present.iter().any(|it| it.name.starts_with("weir.")) {
+        return Ok(Vec::new());
+    }
+    let set = present.iter().filter(|it| it.config_source != DEFAULT_CONFIG);
+    let properties =
+        set.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect_map();
+    let dynamic =
+        changes.iter().filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?))).collect_map();
+    Ok(protocol::config::unread_dynamic_settings(&properties, &dynamic))
 }
 
 #[cfg(test)]

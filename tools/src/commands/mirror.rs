@@ -30,7 +30,7 @@ mod plan;
 mod progress_file;
 mod replay;
 mod rollback;
-mod standby;
+pub(crate) mod standby;
 mod verify;
 
 /// The interval between the two samples that give the copy rate.

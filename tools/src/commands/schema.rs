@@ -3,7 +3,7 @@
 pub mod connection;
 mod discovery;
 mod dry_run;
-mod file;
+pub(crate) mod file;
 mod import;
 mod show;
 

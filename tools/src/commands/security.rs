@@ -10,7 +10,7 @@
 #![allow(clippy::disallowed_methods)] // The operator's files.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use host::Host;
@@ -212,18 +212,56 @@ fn preview(dir: &Path, named: &[String]) -> Result<Output, String> {
     let mut files = vec![dir.join("authority.pem")];
     files.extend(nodes(named)?.iter().map(|node| dir.join(format!("server-{}.properties", node.id))));
     files.push(dir.join("admin.properties"));
-    if dir.exists() || dir.parent().is_some_and(|parent| !parent.join(".").is_dir()) {
-        return Err(format!("{}: expected a new name in an existing directory", dir.display()));
-    }
+    check_unused(dir, &nodes(named)?)?;
     let mut output = written(files.iter().map(|path| path.as_path()));
     output.note_dry_run();
     Ok(output)
 }
 
+/// The directory may exist, as after the installation of the package, but none of the files that `init` writes.
+fn check_unused(dir: &Path, nodes: &[Node]) -> Result<(), String> {
+    if !dir.is_dir() && (dir.exists() || dir.parent().is_some_and(|parent| !parent.join(".").is_dir())) {
+        return Err(format!(
+            "{}: expected a directory, or a new name in an existing directory",
+            dir.display()
+        ));
+    }
+    let common = ["authority.pem", "authority.key", "admin.pem", "admin.properties"].map(String::from);
+    let of_nodes =
+        nodes.iter().flat_map(|it| [format!("node-{}.pem", it.id), format!("server-{}.properties", it.id)]);
+    match common.into_iter().chain(of_nodes).map(|name| dir.join(name)).find(|path| path.exists()) {
+        Some(path) => Err(format!(
+            "{} exists already; `weir security certificate` issues more certificates",
+            path.display()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The package keeps its settings in `/etc/weir` and its data in `/var/lib/weir`. Otherwise the data is beside `dir`.
+fn log_dir(dir: &Path, node: &Node) -> PathBuf {
+    let suffix = if node.shares_host { format!("-{}", node.id) } else { String::new() };
+    match dir.starts_with("/etc") {
+        true if node.shares_host => format!("/var/lib/weir/node{suffix}").into(),
+        true => "/var/lib/weir".into(),
+        false => dir.with_file_name(format!("weir-data{suffix}")),
+    }
+}
+
+/// Gives a file in `/etc` to the user of the package's unit, if that user exists.
+fn give_to_service_user(path: &Path) -> Result<(), String> {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let id = users.lines().find_map(|line| line.strip_prefix("weir:")?.split(':').nth(1)?.parse().ok());
+    let owned =
+        id.filter(|_| path.starts_with("/etc")).map(|id| std::os::unix::fs::chown(path, Some(id), None));
+    owned.transpose().map(drop).map_err(|e| format!("{}: {e}", path.display()))
+}
+
 fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result<Output, String> {
     let Features { has_registry, has_aws, has_iam } = features;
     let nodes = nodes(named)?;
-    std::fs::create_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    check_unused(dir, &nodes)?;
+    std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let dir = dir.canonicalize().map_err(|e| format!("{}: {e}", dir.display()))?;
     let key = KeyPair::generate().map_err(|e| e.to_string())?;
     let params = authority_params(host)?;
@@ -239,6 +277,7 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
         let (certificate, settings) =
             (dir.join(format!("node-{id}.pem")), dir.join(format!("server-{id}.properties")));
         write(&certificate, &authority.certificate(host, NODE, &hosts)?, true)?;
+        give_to_service_user(&certificate)?;
         let mut text = server_properties(&dir, at, &nodes, &cluster_id.to_string());
         text.extend(has_registry.then(|| registry_properties(at, &nodes)));
         text.extend(has_aws.then(|| aws_properties(at, &nodes)));
@@ -248,7 +287,8 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
     }
     write(&dir.join("admin.pem"), &authority.certificate(host, ADMIN, &[])?, true)?;
     let mut text = admin_properties(&dir, &nodes);
-    let urls = Vec::from_iter(nodes.iter().map(|node| format!("https://{}", node.address(REGISTRY_PORT))));
+    let url = |at: usize| format!("https://{}", nodes[at].address(http_port(REGISTRY_PORT, at, &nodes)));
+    let urls = Vec::from_iter((0..nodes.len()).map(url));
     text.extend(has_registry.then(|| format!("schema.registry.url={}\n", urls.join(","))));
     write(&dir.join("admin.properties"), &text, false)?;
     files.push(dir.join("admin.properties"));
@@ -278,7 +318,8 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
 
 /// The configuration of `nodes[at]`.
 fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) -> String {
-    let (dir, node) = (dir.display(), &nodes[at]);
+    let (node, data) = (&nodes[at], log_dir(dir, &nodes[at]));
+    let (dir, data) = (dir.display(), data.display());
     let (id, for_clients, for_nodes) = (node.id, node.port, node.nodes_port());
     let controllers = if nodes.len() < CONTROLLERS_MAX { &nodes[..1] } else { &nodes[..CONTROLLERS_MAX] };
     let is_controller = at < controllers.len();
@@ -289,7 +330,6 @@ fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) ->
         true => format!(",CONTROLLER://0.0.0.0:{}", node.controller_port()),
         false => String::new(),
     };
-    let data = if node.shares_host { format!("weir-data-{id}") } else { "weir-data".to_owned() };
     let copies = nodes.len().min(3);
     let mut text = String::new();
     let lines = [
@@ -422,7 +462,7 @@ mod tests {
             "controller.quorum.voters=1@a:9093,2@a:9103,3@b:9093",
             "listeners=CLIENTS://0.0.0.0:9102,NODES://0.0.0.0:9104,CONTROLLER://0.0.0.0:9103",
             "advertised.listeners=CLIENTS://a:9102,NODES://a:9104",
-            "log.dirs=weir-data-2",
+            "log.dirs=/var/lib/weir/node-2",
             "transaction.state.log.replication.factor=3",
             "transaction.state.log.min.isr=2",
             "share.coordinator.state.topic.replication.factor=3",
@@ -431,6 +471,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
         }
+        assert_eq!(log_dir(Path::new("/srv/security"), &three[2]), Path::new("/srv/weir-data"));
         assert_eq!(http_port(HTTP_PORT, 2, &three), 9644);
         assert!(registry_properties(1, &three).contains("\nweir.registry.address=0.0.0.0:8082\n"));
         assert!(aws_properties(1, &three).contains("\nweir.aws.address=0.0.0.0:4568\n"));

@@ -19,7 +19,7 @@ use metadata::config_layers::{definition_of, names_of};
 use metadata::configs::ConfigResource;
 use metadata::deliveries::is_secret;
 use protocol::bounds;
-use protocol::config::{Configs, Definition};
+use protocol::config::{Configs, Definition, READ_AT_START};
 use replica::cluster::metadata_cache::MetadataCache;
 use replica::disks::log_dirs::LogDirs;
 use settings::config::BrokerConfig;
@@ -116,7 +116,8 @@ fn overridden(server: &Configs, dynamic: &[Dynamic]) -> Vec<String> {
     let sentence = |(name, value): (&str, String)| {
         // A listener-specific setting overrides the general one.
         let names = if name.starts_with("listener.name.") { vec![name] } else { names_of(name) };
-        let winner = dynamic.iter().find(|one| names.contains(&one.name.as_str()))?;
+        let is_read = |one: &&Dynamic| !READ_AT_START.contains(&one.name.as_str());
+        let winner = dynamic.iter().filter(is_read).find(|one| names.contains(&one.name.as_str()))?;
         let in_force = definition_of(&winner.name)?.parse(&winner.value).ok()?.to_string();
         if (winner.name == name && in_force == value) || MERGED.contains(&name) || is_secret(name, &value) {
             return None;
@@ -147,6 +148,7 @@ mod tests {
             "default min.insync.replicas=1",
             "default log.retention.ms=5",
             "default weir.aws.roles=a=b",
+            "2 num.replica.fetchers=4",
             "x",
         ]
         .iter()
@@ -169,6 +171,7 @@ mod tests {
             ("min.insync.replicas", "1"),
             ("log.cleaner.threads", "4"),
             ("num.partitions", "3"),
+            ("num.replica.fetchers", "2"),
             ("weir.aws.roles", "c=d"),
         ] {
             assert_eq!(of(name, value), "");

@@ -107,6 +107,18 @@ pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableCon
     }
 }
 
+/// Whether a topic will delete records earlier, even if it has none that are old enough now.
+pub async fn shortens_retention(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> bool {
+    let limits = |it: &Rules| {
+        [it.age_ms_max.map(i64::unsigned_abs), it.bytes_max]
+            .map(|limit| limit.filter(|_| it.deletes).unwrap_or(u64::MAX))
+    };
+    let both = in_time(client, rules(client, entity, changes)).await.ok().flatten();
+    both.is_some_and(|(before, after)| {
+        limits(&after).into_iter().zip(limits(&before)).any(|(new, old)| new < old)
+    })
+}
+
 /// The rules before and after a change. None if the topic does not exist or the change is invalid.
 async fn rules(
     client: &Client,

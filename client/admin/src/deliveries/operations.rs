@@ -14,6 +14,7 @@ use protocol::{CollectMap, ErrorCode};
 
 use super::{Changes, Description, State, TaskDescription, Trial, is_outdated, store, try_out};
 use crate::position::{Position, STORED_FORMS};
+use crate::service::{self, CompareSecrets, Secret};
 use crate::wait_limit::WaitLimit;
 use crate::{AdminError, Client, ErrorKind, groups, moment, offsets, transactions};
 
@@ -168,7 +169,8 @@ pub async fn preview(client: &Client, name: &str, change: &Change, rows: usize) 
     with_newest_definition(client, name, attempt).await
 }
 
-/// Stores a change. A new definition is tested first. With `force`, its destination may fail the test.
+/// Stores a change. A new definition is tested first. With `force`, its destination may fail the test, and its topic
+/// and permissions may be missing.
 pub async fn change(client: &Client, name: &str, change: &Change, force: bool) -> Result<Stored, AdminError> {
     with_newest_definition(client, name, |before| change_once(client, name, before, change, force)).await
 }
@@ -211,7 +213,12 @@ async fn change_once(
     // The other changes must also work while the destination hangs or no worker runs.
     let Trial { destination_error, skipped_records, .. } = match change {
         Change::Create(_) | Change::Alter { .. } | Change::Apply(_) | Change::Resend => {
-            try_out(client, name, version, &changes, 0).await?
+            match try_out(client, name, version, &changes, 0).await {
+                Err(error) if force && awaits_other_objects(&error.to_string()) => {
+                    Trial { destination_error: Some(error.to_string()), ..Trial::default() }
+                }
+                trial => trial?,
+            }
         }
         _ => Trial::default(),
     };
@@ -228,6 +235,12 @@ async fn change_once(
         _ => error,
     })?;
     Ok(Stored { before, is_changed: true, destination_error, skipped_records })
+}
+
+/// Whether the settings are valid, but the topic or an ACL of the owner is missing. Workers report both only as text.
+fn awaits_other_objects(failure: &str) -> bool {
+    (failure.starts_with("the topic ") && failure.ends_with(" does not exist"))
+        || failure.starts_with("the owner ")
 }
 
 /// A stored reset cannot be cancelled, so a mistyped position would stop the delivery. What the user may not see, and
@@ -362,6 +375,26 @@ fn decide_apply(present: &Description, settings: &Changes) -> Result<Changes, Ad
         name != PAUSED || value.as_ref().is_some_and(|it| it.eq_ignore_ascii_case("true"))
     });
     decide_alter(present, &changes, false)
+}
+
+/// The names of the settings that `Change::Apply` would change. Unlike that, it compares secrets too.
+pub async fn differences(
+    client: &Client,
+    present: &Description,
+    settings: &Changes,
+) -> Result<Vec<String>, AdminError> {
+    let mut names = Vec::new();
+    for (name, value) in decide_apply(present, settings)? {
+        let is_same = match value {
+            Some(value) if name.starts_with(SECRET_PREFIX) => {
+                let secret = Secret::OfDelivery { delivery: present.name.clone(), name: name.clone(), value };
+                service::send(client, &CompareSecrets { secrets: vec![secret] }).await? == [true]
+            }
+            value => !differs(present, &name, value.as_deref()),
+        };
+        names.extend((!is_same).then_some(name));
+    }
+    Ok(names)
 }
 
 /// A secret cannot be read, so a new value always differs.

@@ -7,10 +7,8 @@ use protocol::{CollectMap, ErrorCode, Str};
 
 use super::{GroupType, Listed};
 use crate::client::Client;
-use crate::configs::{EntityKind, describe_request};
+use crate::configs::{DYNAMIC_GROUP_CONFIG, EntityKind, describe_request};
 
-/// Kafka's `ConfigSource.DYNAMIC_GROUP_CONFIG`.
-const SET_BY_GROUP: i8 = 8;
 const ISOLATION_LEVEL: &str = "share.isolation.level";
 
 /// A note for each group that has settings at the source which it lacks here, or whose settings cannot be read.
@@ -49,7 +47,7 @@ fn note(there: &DescribeConfigsResult, here: Option<&DescribeConfigsResult>) -> 
     let missing: Vec<String> = there
         .configs
         .iter()
-        .filter(|config| config.config_source == SET_BY_GROUP)
+        .filter(|config| config.config_source == DYNAMIC_GROUP_CONFIG)
         .filter(|config| !local.iter().any(|own| (&own.name, &own.value) == (&config.name, &config.value)))
         .map(|config| format!("{}={}", config.name, config.value.as_deref().unwrap_or_default()))
         .collect();

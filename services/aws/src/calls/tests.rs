@@ -85,6 +85,21 @@ fn calls_about_shards_restores_and_reboots_keep_their_json() {
 }
 
 #[test]
+fn claims_keep_their_json() {
+    let acl = r#"{"Acl":{"host":"*","kind":2,"name":"t","operation":3,"pattern":3,"permission":3,"principal":"User:u"}}"#;
+    let quota = r#"{"Quota":{"entity":{"client-id":null,"user":"u"},"name":"n"}}"#;
+    let named = ["Topic", "Group", "User", "Schema", "Delivery"].map(|kind| format!(r#"{{"{kind}":"n"}}"#));
+    for object in named.iter().map(String::as_str).chain([acl, quota]) {
+        let claim = r#"{"file":"f","is_owned":true,"section":"users"}"#;
+        pin(
+            ReadClaims,
+            r#""ReadClaims""#,
+            &format!(r#"{{"Ok":{{"all":[[{object},{claim}]],"principal":"User:u"}}}}"#),
+        );
+    }
+}
+
+#[test]
 fn refusals_keep_their_json() {
     for (sent, json, received) in [
         (Kind::Unavailable, r#"{"Err":{"Unavailable":"why"}}"#, ErrorKind::Unavailable),

@@ -15,7 +15,7 @@ use crate::commands::cluster::rebalance;
 use crate::commands::partition::reassign;
 use crate::output::Output;
 
-pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs) -> Result<Output, String> {
+pub(crate) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs) -> Result<Output, String> {
     let mut state = ClusterState::read(client, None, None).await?;
     let ids = super::meant(&args.brokers, &state);
     if ids.is_empty() {
@@ -52,7 +52,7 @@ pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs
     Ok(output)
 }
 
-fn names_of(ids: &[i32]) -> String {
+pub(crate) fn names_of(ids: &[i32]) -> String {
     let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
     format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }

@@ -1,8 +1,8 @@
-//! `weir cluster autoscale`: makes a StatefulSet follow the number of brokers that the balancer wants.
+//! Keeps the pods of a StatefulSet within their limits, and at the number of brokers that the balancer wants.
 //!
 //! ```text
 //! more:   add pods; the balancer fills them
-//! fewer:  annotate ─► cordon and drain the last broker ─► remove its pod when it is empty ─► unregister it
+//! fewer:  annotate ─► cordon and drain the last brokers ─► remove their pods when they are empty ─► unregister them
 //! ```
 //!
 //! Each step follows from the StatefulSet and the cluster, so the process can restart at any time.
@@ -25,9 +25,19 @@ use crate::commands::broker;
 use crate::output::Output;
 use crate::progress::Progress;
 
+/// The fewest and the most brokers of the cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) min: i32,
+    pub(super) max: i32,
+    /// The number of brokers outside the StatefulSet. None to count them.
+    pub(super) others: Option<i32>,
+}
+
 /// What a step depends on, besides the brokers and partitions. The numbers count the pods of the StatefulSet.
 #[derive(Clone, Copy)]
-struct Pods {
+struct Pods<'a> {
+    name: &'a str,
     first_id: i32,
     present: i32,
     /// None while the load is unknown.
@@ -38,8 +48,9 @@ struct Pods {
     is_settled: bool,
 }
 
+/// A drain, its end and a removal apply to the broker with this id and to those after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+pub(super) enum Step {
     Wait(&'static str),
     Grow { pods: i32 },
     Drain(i32),
@@ -61,75 +72,113 @@ impl fmt::Display for Step {
     }
 }
 
+/// The result of one round.
+pub(super) struct Round {
+    pub(super) step: Step,
+    /// The pods are within their limits, and no removed broker is left.
+    pub(super) is_within_limits: bool,
+}
+
 pub(super) async fn run(client: &Client, args: &AutoscaleArgs) -> Result<Output, String> {
     if args.min > args.max {
         return Err("--min is above --max".to_owned());
     }
+    let limits = Limits { min: args.min.into(), max: args.max.into(), others: None };
+    let step = async || {
+        Ok::<_, String>(
+            Box::pin(round(client, &read_set(client, &args.stateful_set).await?, limits)).await?.step,
+        )
+    };
     let mut output = Output::new(&["step"]);
     if client.is_dry_run {
-        output.row(vec![Box::pin(round(client, args)).await?.to_string().into()]);
+        output.row(vec![step().await?.to_string().into()]);
         return Ok(output);
     }
+    let follow = async {
+        let (mut progress, mut last) = (Progress::new(client.host.clock(), "brokers", None), String::new());
+        loop {
+            let message =
+                step().await.map_or_else(|why| format!("cannot scale now: {why}"), |it| it.to_string());
+            if message != last {
+                progress.say(&message);
+                last = message;
+            }
+            client.host.clock().sleep(args.interval).await;
+        }
+    };
+    until_signal(Box::pin(follow)).await.map(|()| output)
+}
+
+pub(super) async fn until_signal(work: impl Future<Output = ()>) -> Result<(), String> {
     // Cancellation is safe: the next process derives its step from the state.
     tokio::select! {
         biased;
         signal = host::real::until_stopped() => {
-            signal.map_err(|error| format!("cannot install signal handlers: {error}"))?;
+            signal.map(drop).map_err(|error| format!("cannot install signal handlers: {error}"))
         }
-        () = Box::pin(follow(client, args)) => {}
-    }
-    Ok(output)
-}
-
-async fn follow(client: &Client, args: &AutoscaleArgs) {
-    let clock = client.host.clock();
-    let mut progress = Progress::new(clock, "brokers", None);
-    let mut last = String::new();
-    loop {
-        let message = match Box::pin(round(client, args)).await {
-            Ok(step) => step.to_string(),
-            Err(why) => format!("cannot scale now: {why}"),
-        };
-        if message != last {
-            progress.say(&message);
-            last = message;
-        }
-        clock.sleep(args.interval).await;
+        () = work => Ok(()),
     }
 }
 
-async fn round(client: &Client, args: &AutoscaleArgs) -> Result<Step, String> {
-    let set = StatefulSet::read(&client.host, &args.stateful_set).await.map_err(|error| error.to_string())?;
-    let status = balancer::status(client).await?;
-    let is_paused = status.mode != Mode::Balance;
-    if is_paused && set.draining().is_none() {
-        return Ok(Step::Wait("weir.balancer.mode is not balance, so new brokers would stay empty"));
+pub(super) async fn find_set(client: &Client, name: &str) -> Result<Option<StatefulSet>, String> {
+    StatefulSet::find(&client.host, name).await.map_err(|error| error.to_string())
+}
+
+pub(super) async fn read_set(client: &Client, name: &str) -> Result<StatefulSet, String> {
+    find_set(client, name).await?.ok_or_else(|| format!("the StatefulSet {name} does not exist"))
+}
+
+pub(super) async fn round(client: &Client, set: &StatefulSet, limits: Limits) -> Result<Round, String> {
+    // A new cluster, or one that is down, may need these pods before it responds.
+    if let Some(pods) = limits.others.map(|others| limits.min - others).filter(|pods| *pods > set.replicas())
+    {
+        if !client.is_dry_run {
+            set.update(pods, set.draining()).await.map_err(|error| error.to_string())?;
+        }
+        return Ok(Round { step: Step::Grow { pods }, is_within_limits: false });
     }
     let mut state = ClusterState::without_configs(client, None).await?;
     state.add_reassignments(client).await?;
-    let others = state.brokers.range(..set.first_id()).count() as i32;
-    let pods_for = |brokers: u32| (brokers.clamp(args.min.into(), args.max.into()) as i32 - others).max(0);
-    let pods = Pods {
+    let others = limits.others.unwrap_or(state.brokers.range(..set.first_id()).count() as i32);
+    let pods_for = |brokers: i32| (brokers.clamp(limits.min, limits.max) - others).max(0);
+    let allowed = pods_for(set.replicas() + others);
+    let mut pods = Pods {
+        name: set.name(),
         first_id: set.first_id(),
         present: set.replicas(),
-        // A pause cancels the drain, whose cordon and throttle would otherwise stay.
-        wanted: if is_paused { Some(set.replicas()) } else { status.wanted_brokers.map(pods_for) },
-        max: pods_for(u32::MAX),
+        wanted: Some(allowed),
+        max: pods_for(i32::MAX),
         draining: set.draining(),
-        is_settled: set.is_settled() && status.maintenance.is_empty(),
+        is_settled: set.is_settled(),
     };
+    if allowed == pods.present && limits.min < limits.max {
+        let status = balancer::status(client).await?;
+        pods.is_settled &= status.maintenance.is_empty();
+        // In another mode, new brokers would stay empty. A drain is then cancelled, with its cordon and its throttle.
+        if status.mode == Mode::Balance {
+            pods.wanted =
+                status.wanted_brokers.map(|brokers| pods_for(brokers.try_into().unwrap_or(i32::MAX)));
+        }
+    }
     let step = decide(pods, &state);
     if !client.is_dry_run {
-        Box::pin(take(client, &set, &state, step)).await.map_err(|why| format!("{step}: {why}"))?;
+        Box::pin(take(client, set, &state, pods, step)).await.map_err(|why| format!("{step}: {why}"))?;
     }
-    Ok(step)
+    Ok(Round { step, is_within_limits: allowed == pods.present && without_pod(pods, &state).is_none() })
 }
 
-fn decide(pods: Pods, state: &ClusterState) -> Step {
-    let last = pods.first_id + pods.present - 1;
+/// The last registered broker of the StatefulSet whose pod was removed.
+fn without_pod(pods: Pods<'_>, state: &ClusterState) -> Option<i32> {
+    let mut later = state.brokers.range(pods.first_id + pods.present..);
+    let is_of_set = |id: i32, host: &str| {
+        id < pods.first_id + pods.max || host.starts_with(&format!("{}-{id}.", pods.name))
+    };
+    later.rfind(|(id, broker)| is_of_set(**id, &broker.host)).map(|(id, _)| *id)
+}
+
+fn decide(pods: Pods<'_>, state: &ClusterState) -> Step {
     let is_empty = |id: i32| state.replicas_of(id).next().is_none();
-    let has_no_pod = |id: &i32| (last + 1..pods.first_id + pods.max).contains(id);
-    match state.brokers.keys().copied().rfind(has_no_pod) {
+    match without_pod(pods, state) {
         // Another tool has lowered the number of pods. The broker's volume still has the records.
         Some(id) if !is_empty(id) => return Step::Grow { pods: id - pods.first_id + 1 },
         Some(id) if state.is_up(id) => return Step::Wait("a removed broker is still stopping"),
@@ -138,69 +187,97 @@ fn decide(pods: Pods, state: &ClusterState) -> Step {
         None => {}
     }
     let Some(wanted) = pods.wanted else { return Step::Wait("the load is not measured yet") };
-    let is_one_down = state.brokers.keys().any(|id| *id != last && !state.is_up(*id));
+    // Brokers beyond the limit leave together, so that no replica moves twice. The load removes one at a time.
+    let leaving = pods.first_id + pods.max.min(pods.present - 1)..=pods.first_id + pods.present - 1;
+    let first = *leaving.start();
+    let is_one_down = state.brokers.keys().any(|id| !leaving.contains(id) && !state.is_up(*id));
     match pods.draining {
         _ if wanted > pods.present => Step::Grow { pods: wanted },
-        Some(id) if id != last || wanted >= pods.present || is_one_down => Step::CancelDrain(id),
+        Some(id) if id != first || wanted >= pods.present || is_one_down => Step::CancelDrain(id),
         _ if wanted == pods.present => Step::Wait("the cluster has the wanted number of brokers"),
         _ if is_one_down => Step::Wait("no broker is removed while another is down"),
-        _ if !pods.is_settled => Step::Wait("no broker is removed during a rollout or a maintenance"),
-        Some(_) if is_empty(last) => Step::Remove(last),
-        None if state.partitions.iter().any(|p| p.is_moving()) => {
+        // A leaving broker that cannot start would block the rollout for ever.
+        _ if !pods.is_settled && (pods.present <= pods.max || leaving.clone().all(|id| state.is_up(id))) => {
+            Step::Wait("no broker is removed during a rollout or a maintenance")
+        }
+        Some(_) if leaving.clone().all(is_empty) => Step::Remove(first),
+        None if state
+            .partitions
+            .iter()
+            .any(|p| p.is_moving() && !p.adding.iter().any(|id| leaving.contains(id))) =>
+        {
             Step::Wait("other replicas are still moving")
         }
-        _ => Step::Drain(last),
+        _ => Step::Drain(first),
     }
 }
 
-async fn take(client: &Client, set: &StatefulSet, state: &ClusterState, step: Step) -> Result<(), String> {
-    let pods = match step {
+async fn take(
+    client: &Client,
+    set: &StatefulSet,
+    state: &ClusterState,
+    pods: Pods<'_>,
+    step: Step,
+) -> Result<(), String> {
+    let registered = |first: i32| -> Vec<i32> {
+        (first..pods.first_id + pods.present).filter(|id| state.brokers.contains_key(id)).collect()
+    };
+    let (count, draining) = match step {
         Step::Wait(_) => return Ok(()),
         Step::Unregister(id) => return broker::unregister_one(client, id).await,
-        Step::Drain(id) => return Box::pin(drain(client, set, id)).await,
-        Step::Grow { pods } => pods,
-        Step::CancelDrain(id) => {
-            if state.brokers.contains_key(&id) {
-                broker::drain::cancel(client, state, &[id]).await?.failed()?;
-            }
-            set.replicas()
+        Step::Drain(first) => {
+            return Box::pin(drain(client, set, first, &registered(first), pods.present > pods.max)).await;
         }
-        Step::Remove(id) => {
-            Box::pin(finish_drain(client, state, id)).await?;
-            set.replicas() - 1
+        Step::Grow { pods } => (pods, set.draining()),
+        Step::CancelDrain(first) => {
+            broker::drain::cancel(client, state, &registered(first)).await?.failed()?;
+            (pods.present, None)
+        }
+        Step::Remove(first) => {
+            Box::pin(finish_drain(client, state, &registered(first))).await?;
+            (first - pods.first_id, None)
         }
     };
-    let draining = set.draining().filter(|_| matches!(step, Step::Grow { .. }));
-    set.update(pods, draining).await.map_err(|error| error.to_string())
+    set.update(count, draining).await.map_err(|error| error.to_string())
 }
 
-/// Starts the missing moves. It changes nothing unless every replica can move within its rack.
-async fn drain(client: &Client, set: &StatefulSet, id: i32) -> Result<(), String> {
-    let mut cluster = Balance::read(client, &[id]).await?;
-    if let Some(p) = cluster.state.replicas_of(id).find(|p| p.replicas.len() < p.min_isr) {
-        return Err(format!(
-            "{p} has fewer replicas than min.insync.replicas, so a move would stop its producers"
-        ));
+/// Starts the missing moves. Unless an operator has lowered the limit, it changes nothing if a replica would have to
+/// leave its rack, or belongs to a topic that opts out.
+async fn drain(
+    client: &Client,
+    set: &StatefulSet,
+    first: i32,
+    ids: &[i32],
+    is_ordered: bool,
+) -> Result<(), String> {
+    let mut cluster = Balance::read(client, ids).await?;
+    if !is_ordered {
+        if let Some(p) = cluster.state.replicas_of(first).find(|p| p.replicas.len() < p.min_isr) {
+            return Err(format!(
+                "{p} has fewer replicas than min.insync.replicas, so a move would stop its producers"
+            ));
+        }
+        let enabled = configs::of_all_topics(client, ENABLE).await?;
+        for partition in &mut cluster.loads.layout.partitions {
+            let opts_out =
+                enabled.get(&partition.key.0).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+            partition.freedom = if opts_out { Freedom::Fixed } else { Freedom::SameRacks };
+        }
     }
-    let enabled = configs::of_all_topics(client, ENABLE).await?;
-    for partition in &mut cluster.loads.layout.partitions {
-        let opts_out =
-            enabled.get(&partition.key.0).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
-        partition.freedom = if opts_out { Freedom::Fixed } else { Freedom::SameRacks };
-    }
-    let proposal = cluster.drain()?;
+    let refused = |why: admin::AdminError| {
+        format!("{} cannot be drained: {}", broker::drain::names_of(ids), why.full_message())
+    };
+    let proposal = cluster.drain().map_err(refused)?;
     if let Some(obstacle) = proposal.plan.obstacles.iter().find(|obstacle| obstacle.goal == Goal::Replicas) {
         return Err(obstacle.to_string());
     }
-    if let Some(full) = cluster.overfilled(&proposal) {
+    if let Some(full) = cluster.overfilled(&proposal).filter(|_| !is_ordered) {
         return Err(format!("the replicas would fill the disks of broker {full}"));
     }
     if set.draining().is_none() {
-        set.update(set.replicas(), Some(id)).await.map_err(|error| error.to_string())?;
+        set.update(set.replicas(), Some(first)).await.map_err(|error| error.to_string())?;
     }
-    if cluster.state.is_up(id) {
-        balance::cordon(client, id).await?;
-    }
+    cordon(client, &cluster.state, ids).await?;
     if proposal.changed.is_empty() {
         return Ok(());
     }
@@ -213,16 +290,21 @@ async fn drain(client: &Client, set: &StatefulSet, id: i32) -> Result<(), String
     refused.into_values().next().map_or(Ok(()), |why| Err(why.into()))
 }
 
-/// Clears the throttle, and makes sure that the broker is empty and stays so.
-async fn finish_drain(client: &Client, state: &ClusterState, id: i32) -> Result<(), String> {
-    if state.is_up(id) {
-        balance::cordon(client, id).await?;
+async fn cordon(client: &Client, state: &ClusterState, ids: &[i32]) -> Result<(), String> {
+    for id in ids.iter().filter(|id| state.is_up(**id)) {
+        balance::cordon(client, *id).await?;
     }
+    Ok(())
+}
+
+/// Clears the throttle, and makes sure that the brokers are empty and stay so.
+async fn finish_drain(client: &Client, state: &ClusterState, ids: &[i32]) -> Result<(), String> {
+    cordon(client, state, ids).await?;
     let mut remarks = Remarks::default();
     if !throttle::clear_leftover(client, &mut remarks).await {
         return Err("the throttle of the drain can be cleared only when no replica is moving".to_owned());
     }
-    balance::check_drained(client, &[id], &mut remarks).await?;
+    balance::check_drained(client, ids, &mut remarks).await?;
     remarks.failures.pop().map_or(Ok(()), Err)
 }
 
@@ -232,14 +314,29 @@ mod tests {
 
     use super::*;
 
-    const SHRINKING: Pods =
-        Pods { first_id: 100, present: 3, wanted: Some(2), max: 5, draining: None, is_settled: true };
-    const DRAINING: Pods = Pods { draining: Some(102), ..SHRINKING };
+    const SHRINKING: Pods<'_> = Pods {
+        name: "b",
+        first_id: 100,
+        present: 3,
+        wanted: Some(2),
+        max: 5,
+        draining: None,
+        is_settled: true,
+    };
+    const DRAINING: Pods<'_> = Pods { draining: Some(102), ..SHRINKING };
 
     /// The step in a cluster of the brokers 100 to 102.
-    fn step(pods: Pods, replica: i32, down: &[i32]) -> Step {
+    fn step(pods: Pods<'_>, replica: i32, down: &[i32]) -> Step {
         let broker = |id| {
-            (id, BrokerState { host: String::new(), port: 0, rack: None, is_fenced: down.contains(&id) })
+            (
+                id,
+                BrokerState {
+                    host: format!("b-{id}.nodes"),
+                    port: 0,
+                    rack: None,
+                    is_fenced: down.contains(&id),
+                },
+            )
         };
         let partitions = vec![PartitionState { replicas: vec![replica], ..Default::default() }];
         decide(pods, &ClusterState { brokers: (100..=102).map(broker).collect(), partitions })
@@ -263,6 +360,17 @@ mod tests {
         ];
         assert!(steps.iter().all(|step| matches!(step, Step::Wait(_))), "{steps:?}");
         assert_eq!(step(DRAINING, 100, &[101]), Step::CancelDrain(102));
+    }
+
+    #[test]
+    fn the_brokers_beyond_a_lower_limit_leave_together() {
+        let lowered = Pods { wanted: Some(1), max: 1, ..SHRINKING };
+        let draining = Pods { draining: Some(101), ..lowered };
+        assert_eq!([step(lowered, 100, &[]), step(draining, 102, &[102])], [Step::Drain(101); 2]);
+        assert_eq!(step(Pods { is_settled: false, ..draining }, 100, &[102]), Step::Remove(101));
+        assert_eq!(step(Pods { present: 1, ..lowered }, 100, &[102]), Step::Unregister(102));
+        let foreign = Pods { name: "other", present: 1, ..lowered };
+        assert!(matches!(step(foreign, 102, &[]), Step::Wait(_)), "they are no pods of this StatefulSet");
     }
 
     #[test]

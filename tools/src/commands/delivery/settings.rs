@@ -63,6 +63,12 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String], now_ms: i64)
     move_user_out_of_url(&mut values)?;
     move_user_out_of_url(&mut of_options)?;
     values.extend(of_options);
+    as_changes(values, now_ms)
+}
+
+/// Converts the values to their stored form. An empty value deletes its setting.
+pub(crate) fn as_changes(mut values: BTreeMap<String, String>, now_ms: i64) -> Result<Changes, String> {
+    move_user_out_of_url(&mut values)?;
     if let Some(name) = STATE.into_iter().find(|name| *name != OWNER && values.contains_key(*name)) {
         return Err(format!("{name} is not a setting; the cluster maintains it"));
     }
@@ -113,7 +119,7 @@ fn move_user_out_of_url(values: &mut BTreeMap<String, String>) -> Result<(), Str
 }
 
 /// The name of a secret setting, whose prefix users may omit.
-pub(super) fn secret_name(name: &str) -> String {
+pub(crate) fn secret_name(name: &str) -> String {
     format!("{SECRET_PREFIX}{}", name.strip_prefix(SECRET_PREFIX).unwrap_or(name))
 }
 

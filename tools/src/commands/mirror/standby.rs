@@ -15,7 +15,7 @@ use super::{connect_source, list, name_of, plan, settings_from};
 use crate::cli::{MirrorCreateArgs, MirrorFailoverArgs, MirrorRoleArgs, MirrorSwitchoverArgs};
 use crate::output::Output;
 
-pub(super) async fn create(client: &Client, args: MirrorCreateArgs) -> Result<Output, String> {
+pub(crate) async fn create(client: &Client, args: MirrorCreateArgs) -> Result<Output, String> {
     let name = name_of(&args);
     let to_primary = settings_from(&args.from, &args)?;
     let to_standby = match &args.back {

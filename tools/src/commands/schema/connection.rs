@@ -74,6 +74,15 @@ impl Settings {
         }
     }
 
+    /// None if the user has named no registry, and no broker reports one.
+    pub(crate) async fn connect_if_any(&self, host: &Host) -> Result<Option<Registry>, String> {
+        let is_named = self.url.is_some() || self.values.contains_key("schema.registry.url");
+        match &self.cluster {
+            Some(cluster) if !is_named && discovery::find(host, cluster).await?.url.is_none() => Ok(None),
+            _ => self.connect(host).await.map(Some),
+        }
+    }
+
     /// The ids of another cluster's registry would give the records another meaning.
     async fn connect_to_own(&self, host: &Host, cluster: &ClientConfig) -> Result<Registry, String> {
         let Found { url, cluster_id } = discovery::find(host, cluster).await?;

@@ -30,7 +30,7 @@ pub(super) async fn definition(
     Ok(Definition { references, ..Definition::new(format, text) })
 }
 
-pub(super) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", name(path));
     let too_large = || failed(&format!("a schema has at most {} MiB", SCHEMA_BYTES_MAX >> 20));
     let bytes = user_files::read(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
@@ -51,7 +51,7 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
     }
 }
 
-fn format_of(path: &Path, text: &str) -> Result<Format, String> {
+pub(crate) fn format_of(path: &Path, text: &str) -> Result<Format, String> {
     let extension = path.extension().map(|extension| extension.to_string_lossy().to_ascii_lowercase());
     let is_avro =
         |json: Value| matches!(json.get("type").and_then(Value::as_str), Some("record" | "enum" | "fixed"));
