@@ -1,5 +1,8 @@
 # Default values. values.schema.json validates every key, and checks node settings against Weir's definitions.
 
+# The chart ignores this. It is for a parent chart with `condition: weir.enabled`.
+enabled: true
+
 image:
   # The repository to which you pushed the image from `make package`: registry.example.com/weir
   repository: weir
@@ -22,14 +25,15 @@ controller:
     storageClass: ""
   resources:
     requests: {cpu: 100m, memory: 128Mi}
-  # Any field of a pod's spec: nodeSelector, tolerations, affinity, priorityClassName ...
+  # Any field of a pod's spec: nodeSelector, tolerations, affinity ... Containers, variables and volumes are merged with the
+  # chart's by name. Its container is named weir.
   podSpec: {}
   podLabels: {}
   podAnnotations: {}
 
 broker:
   # After an increase, `weir cluster rebalance` or weir.balancer.mode=balance moves replicas to the new brokers. A
-  # decrease first drains the removed brokers; if that is impossible, the upgrade fails.
+  # decrease first drains the removed brokers; if that is impossible, they stay, and the reconciler reports why.
   replicas: 3
   # The number of brokers follows the load, from `replicas` to `maxReplicas`. It sets weir.balancer.mode=balance.
   # Describe one broker with the settings weir.balancer.broker.*.
@@ -38,8 +42,10 @@ broker:
     maxReplicas: 9
     intervalSeconds: 30
   volume:
-    # You can increase this later. Brokers expand their volumes, which does not itself need a restart.
+    # The size of new volumes. Like the storage class, it cannot change after the installation.
     size: 100Gi
+    # A larger size, to which the brokers expand their volumes without a restart.
+    growTo: ""
     storageClass: ""
     # Brokers expand their own claims before a disk is full. The storage class must allow expansion.
     # Values that are set through the AWS APIs or with `weir config set` override these and `size`.
@@ -59,6 +65,37 @@ broker:
   podSpec: {}
   podLabels: {}
   podAnnotations: {}
+
+# How long a rollout waits after a pod is ready. It must exceed the time for which DNS caches the pod's former address.
+minReadySeconds: 35
+
+# Topics, users, ACLs, quotas, settings of groups, schemas and deliveries, in the format of `weir apply`. The reconciler
+# keeps them applied. It revokes the users, ACLs and quotas that it has created when they leave their section. A section
+# that is absent revokes nothing, so keep `users: {}` when you remove the last user.
+#   topics:
+#     orders: {partitions: 12, config: {retention.ms: 7d}}
+#   users:
+#     billing: {password: {secret: billing, key: password}, consume: {topics: [orders], groups: [billing]}}
+apply: {}
+
+# One small pod scales the brokers and applies the objects. It is ready when the cluster is as the values say.
+reconciler:
+  # true: it takes over the declared objects that exist already, as `weir apply --adopt` does.
+  adopt: false
+  # true: it also removes the DENY ACLs that leave the values.
+  removeDenials: false
+  # Kubernetes reports a failure if the wanted state is not reached within this time. The reconciler continues.
+  deadlineSeconds: 1800
+  # These values also apply to the pods of the jobs. By default, they have the brokers' tolerations.
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {cpu: 500m, memory: 512Mi}
+  podSpec: {}
+  podLabels: {}
+  podAnnotations: {}
+
+# true: the pods keep their volumes but run no node, for the commands of docs/operating/disasters.md.
+offline: false
 
 # Before an upgrade replaces a pod, a job pulls the new image and validates the settings. The upgrade fails if the job
 # takes longer than this. 0 disables the check.
@@ -81,7 +118,18 @@ external:
   hosts: {}
   port: 9094
   # The port that clients connect to, if it differs from the Service's port, for example behind a gateway.
+  # It does not apply to NodePort.
   advertisedPort: 0
+  # For one host name: each broker's Service has this port plus its node id, and the broker advertises it.
+  firstPort: 0
+  # One more Service, on `port`, which leads to any broker. Clients use it as their bootstrap server.
+  bootstrap:
+    enabled: false
+    # Its host name, for cert-manager's certificate.
+    host: ""
+    # 0: Kubernetes selects one.
+    nodePort: 0
+    annotations: {}
   # A broker's NodePort is this number plus its node id.
   firstNodePort: 31000
   # Annotations for the Services, where {id} is the node id:
@@ -118,10 +166,18 @@ security:
   authorizer: true
   # Users that have all permissions, like the nodes: [alice]
   superUsers: []
-  # Users whose passwords each installation and upgrade sets from Secrets: {alice: {secret: alice, key: password}}.
-  # Create other users with `weir user`.
+  # Passwords from Secrets, which are added to apply.users: {alice: {secret: alice, key: password}}. A user who leaves is
+  # deleted. Users that the reconciler did not create are not, and neither is the last one unless apply.users is set.
   users: {}
-  # Settings whose values are stored in Secrets: {sasl.jaas.config: {secret: users-of-plain, key: jaas}}
+  # Pods authenticate with the tokens of their service accounts.
+  serviceAccounts:
+    # The issuer of Kubernetes: kubectl get --raw /.well-known/openid-configuration. Empty: no such tokens.
+    issuer: ""
+    # The audience that a token must have. Empty: the cluster id, NAMESPACE-weir.
+    audience: ""
+  # Secures a running cluster without an outage, with one upgrade for each step: listeners, nodes and done. Keep the last.
+  migration: ""
+  # Settings whose values are stored in Secrets, also without a certificate: {weir.remote.backup.key: {secret: backup, key: key}}
   secretSettings: {}
 
 # Keeps the old segments of topics with remote.storage.enable=true in an object store.
@@ -149,8 +205,10 @@ serviceAccount:
   annotations: {}
 
 # The Kubernetes node label that provides a broker's rack. Requires Kubernetes 1.35; on older versions brokers have no
-# rack.
+# rack. Kubernetes gives pods only the zone and the region.
 rackLabel: topology.kubernetes.io/zone
+# true: your own webhook copies rackLabel to the pods, so it can be any label.
+rackLabelIsOnPods: false
 
 console:
   # port-forward: only through `kubectl port-forward`. service: also with HTTPS on port 9644 of the Service, which
@@ -181,7 +239,7 @@ deliveries:
   allowedDestinations: []
   # A Secret with one key NAME.properties for each set of credentials that you grant to deliveries.
   credentialsSecret: ""
-  # Each installation and upgrade creates these deliveries or makes them match. It never deletes one.
+  # They are added to apply.deliveries. The reconciler creates them or makes them match, and never deletes one.
   #   clicks:
   #     settings: {topic: clicks, to: "s3://lake/clicks", aws.access.key.id: AKIA..., owner: "User:alice"}
   #     secrets: {aws.secret.access.key: {secret: lake, key: secret-key}}
@@ -204,7 +262,7 @@ deliveries:
     podLabels: {}
     podAnnotations: {}
 
-# The installation makes this cluster the standby of another Weir cluster. Upgrades do not change the pair.
+# The reconciler makes a new cluster the standby of another Weir cluster. It does that once, and never changes the pair.
 standby:
   # A Secret with primary.properties, the client settings for the primary. Its other keys, such as certificates, are files
   # in /etc/weir-link. Empty: no pair.

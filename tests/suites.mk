@@ -21,8 +21,9 @@ all-processes: build test-deps ## run the tests with processes on the optimized 
 all-seeds: deps ## run the simulations and the other tests with all their fixed seeds
 	SIM=long tests/run.sh --profile long -E 'not (binary(processes) | binary(measurements) | binary(destinations))'
 
-speed-limits: build ## check the CPU time of each command, and of a plan for 100,000 partitions
+speed-limits: build ## check the CPU time of each command, of a plan for 100,000 partitions, and of `weir apply` with 10,000 topics
 	$(LONG_TESTS) --run-ignored only each_command_finishes_in_less_than_50_ms
+	$(LONG_TESTS) --run-ignored only --no-capture ten_thousand_topics_need_few_requests
 	cargo test --release --locked -p admin --test planner -- --ignored
 
 rustdoc: deps ## check the links and the syntax of documentation comments
@@ -104,9 +105,9 @@ target/released/%/weir: | deps
 differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000 random requests, with SEED=n
 	DIFFERENTIAL=kafka DIFFERENTIAL_REQUESTS=$(or $(REQUESTS),20000) DIFFERENTIAL_SEED=$(or $(SEED),1) $(LONG_TESTS) -E 'test(/^differential::/)'
 
-k8s: build test-deps ## test the chart on a real Kubernetes under load, or only SCENARIO=scales (needs root; the first run installs Kubernetes)
+k8s: build test-deps target/released/18b91f74/weir ## test the chart on a real Kubernetes under load, or only SCENARIO=scales (needs root; the first run installs Kubernetes)
 	@tests/k8s/tools.sh cluster
-	$(LONG_TESTS) -E 'test(/^k8s::/)' --run-ignored all --no-capture $(SCENARIO)
+	RELEASED_WEIR="$(CURDIR)/target/released/18b91f74/weir" $(LONG_TESTS) -E 'test(/^k8s::/)' --run-ignored all --no-capture $(SCENARIO)
 
 images: package test-deps ## run the images and the steps of Testcontainers on the containerd of `make k8s` (needs root)
 	@tests/k8s/tools.sh cluster

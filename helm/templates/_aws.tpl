@@ -1,16 +1,6 @@
-{{/* The AWS listener, which every broker serves, and IAM authentication. Values from an older chart have no `aws`. */}}
+{{/* The AWS listener, which every broker serves. Values from an older chart have no `aws`. */}}
 {{- define "weir.hasAws" -}}
 {{- if (.Values.aws).enabled }}true{{ end }}
-{{- end }}
-
-{{/* The client listeners that accept IAM authentication, separated by spaces. */}}
-{{- define "weir.iamListeners" -}}
-{{- if (.Values.security).iam }}
-{{- range $from := list "internal" "external" }}
-{{- $exists := or (eq $from "internal") $.Values.external.type }}
-{{- if and $exists (eq (include "weir.protocol" (dict "root" $ "from" $from)) "SASL_SSL") }}{{ $from }} {{ end }}
-{{- end }}
-{{- end }}
 {{- end }}
 
 {{- define "weir.awsProperties" -}}
@@ -20,14 +10,11 @@ weir.aws.address=0.0.0.0:4567
 weir.aws.cluster.name={{ .Values.aws.clusterName | default $name }}
 {{- if include "weir.isSecured" . }}
 weir.aws.security.protocol=SSL
-{{- else }}
+{{- end }}
+{{- if or (not (include "weir.isSecured" .)) (include "weir.staysOpen" .) }}
 weir.aws.anonymous.remote.enable=true
 weir.aws.hosts={{ $name }},{{ $service }},{{ $service }}.svc,{{ $service }}.svc.{{ .Values.clusterDomain }}{{ range .Values.aws.hosts }},{{ . }}{{ end }}
 {{- end }}
-{{- end }}
-{{- $others := get (.Values.settings | default dict) "sasl.enabled.mechanisms" | default "SCRAM-SHA-512,SCRAM-SHA-256" }}
-{{- range include "weir.iamListeners" . | splitList " " | compact }}
-listener.name.{{ . }}.sasl.enabled.mechanisms={{ printf "%s,AWS_MSK_IAM,OAUTHBEARER" $others | nospace | splitList "," | uniq | join "," }}
 {{- end }}
 {{- end }}
 
@@ -40,10 +27,10 @@ listener.name.{{ . }}.sasl.enabled.mechanisms={{ printf "%s,AWS_MSK_IAM,OAUTHBEA
 {{- end }}
 {{- else if and .Values.external.type (eq (int .Values.external.port) 4567) }}
 {{- fail "external.port is 4567, which the AWS listener uses: use another port" }}
-{{- else if and .Values.aws.hosts (include "weir.isSecured" .) }}
+{{- else if and .Values.aws.hosts (include "weir.isSecured" .) (not (include "weir.staysOpen" .)) }}
 {{- fail "aws.hosts has no effect in a secured cluster: move the names to the certificate, for example with security.certificate.hosts" }}
 {{- end }}
-{{- if and (.Values.security).iam (not (include "weir.iamListeners" .)) }}
+{{- if and (.Values.security).iam (not (and (include "weir.isSecured" .) (contains "SASL_SSL" (include "weir.securedListeners" .)))) }}
 {{- fail "security.iam requires TLS and SASL: set security.certificate, and use SASL_SSL as security.protocol or security.externalProtocol" }}
 {{- end }}
 {{- end }}

@@ -17,7 +17,16 @@ names the value and the fix. */}}
 {{- if and .autoscaling.enabled (gt (int64 (include "weir.bytes" .size)) (int64 (include "weir.bytes" .autoscaling.maxSize))) }}
 {{- fail (printf "broker.volume.size is %s, but broker.volume.autoscaling.maxSize is %s: raise maxSize" .size .autoscaling.maxSize) }}
 {{- end }}
+{{- if and .growTo (or (not .autoscaling.enabled) (gt (int64 (include "weir.bytes" .growTo)) (int64 (include "weir.bytes" .autoscaling.maxSize)))) }}
+{{- fail (printf "broker.volume.growTo is %s: it needs broker.volume.autoscaling.enabled=true, and a maxSize that is not smaller" .growTo) }}
 {{- end }}
+{{- end }}
+{{- $copied := list "topology.kubernetes.io/zone" "topology.kubernetes.io/region" }}
+{{- if not (or (has .Values.rackLabel $copied) (hasKey .Values.broker.podLabels .Values.rackLabel) .Values.rackLabelIsOnPods) }}
+{{- fail (printf "rackLabel is %s, but Kubernetes gives pods only the labels %s of their node: use one of them, or set rackLabelIsOnPods=true if a webhook copies yours" .Values.rackLabel (join " and " $copied)) }}
+{{- end }}
+{{- include "weir.checkAddresses" . }}
+{{- include "weir.checkStage" . }}
 {{- with .Values.security }}{{ include "weir.checkSecurity" $ }}{{ end }}
 {{- include "weir.checkStore" . }}
 {{- include "weir.checkRegistry" . }}
@@ -47,8 +56,26 @@ names the value and the fix. */}}
 
 {{- define "weir.checkSecurity" -}}
 {{- $security := .Values.security }}{{ $certificate := $security.certificate }}
+{{- range $name, $_ := $security.secretSettings }}
+{{- if not (include "weir.isSecret" (list $ $name)) }}
+{{- fail (printf "security.secretSettings.%s is not a secret setting: correct its name, or move it to settings" $name) }}
+{{- else if and (include "weir.isSecured" $) (regexMatch "^ssl\\.(keystore|truststore)\\." $name) }}
+{{- fail (printf "security.secretSettings.%s would replace the nodes' certificate: use security.certificate instead" $name) }}
+{{- end }}
+{{- end }}
+{{- if include "weir.issuer" . }}
+{{- if or (ne (include "weir.protocol" (dict "root" . "from" "internal")) "SASL_SSL") (not $security.authorizer) (eq (toString (get .Values.settings "allow.everyone.if.no.acl.found")) "true") }}
+{{- fail "security.serviceAccounts admits every pod, so it needs TLS and ACLs: set security.certificate, use the protocol SASL_SSL and the authorizer, and remove allow.everyone.if.no.acl.found" }}
+{{- end }}
+{{- range $name, $value := .Values.settings }}
+{{- $omitsTokens := and (eq $name "listener.name.internal.sasl.enabled.mechanisms") (not (contains "OAUTHBEARER" (toString $value))) }}
+{{- if or $omitsTokens (regexMatch "^(authorizer\\.class\\.name|(listener\\.name\\.internal\\.(oauthbearer\\.)?)?sasl\\.oauthbearer\\.(jwks\\.endpoint\\.url|expected\\..*))$" $name) }}
+{{- fail (printf "settings.%s conflicts with security.serviceAccounts: remove it; another identity provider needs the prefix listener.name.external." $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- if not (include "weir.isSecured" .) }}
-{{- range list "protocol" "externalProtocol" "externalSecret" "superUsers" "users" "secretSettings" }}
+{{- range list "protocol" "externalProtocol" "externalSecret" "superUsers" "users" "migration" }}
 {{- if not (has (get $security .) (list "" "PLAINTEXT" list dict)) }}
 {{- fail (printf "security.%s needs a certificate for authentication between nodes: set security.certificate.secret or security.certificate.issuer.name" .) }}
 {{- end }}
@@ -60,11 +87,45 @@ names the value and the fix. */}}
 {{- if and $security.superUsers (not $security.authorizer) }}
 {{- fail "security.superUsers has no effect without the authorizer: set security.authorizer=true" }}
 {{- end }}
-{{- if and $security.users (include "weir.changesNodes" .) }}
-{{- fail "security.users cannot be created until all nodes use TLS: omit them from this upgrade and add them in the next one" }}
+{{- if and $security.migration .Values.external.type (has (int .Values.external.port) (list 9090 9095)) }}
+{{- fail "external.port is 9090 or 9095, which security.migration uses: use another port" }}
 {{- end }}
 {{- include "weir.checkExternal" . }}
 {{- include "weir.checkSecuritySettings" . }}
+{{- end }}
+{{- end }}
+
+{{/* Nodes of two stages work together only if the stages are neighbours. Between open and secured, all pods restart. */}}
+{{- define "weir.checkStage" -}}
+{{- $old := include "weir.installedStage" . }}{{ $new := include "weir.securityStage" . }}
+{{- $neighbours := dict "open" "secured listeners" "secured" "open" "listeners" "open nodes" "nodes" "listeners done" "done" "nodes" }}
+{{- if and $old (ne $old $new) (not (has $new (get $neighbours $old | splitList " "))) }}
+{{- fail (printf "security.migration cannot go from %s to %s: an open cluster takes the steps listeners, nodes and done, and then keeps that value" $old $new) }}
+{{- end }}
+{{- end }}
+
+{{/* Each broker needs an external address of its own. */}}
+{{- define "weir.checkAddresses" -}}
+{{- $external := .Values.external }}{{ $seen := dict }}
+{{- if and (not $external.type) (or $external.firstPort ($external.bootstrap).enabled) }}
+{{- fail "external.firstPort and external.bootstrap require external access: set external.type" }}
+{{- else if and $external.firstPort (eq $external.type "NodePort") }}
+{{- fail "external.firstPort does not apply to NodePort: use external.firstNodePort" }}
+{{- else if and $external.firstPort $external.advertisedPort }}
+{{- fail "external.advertisedPort gives all brokers one port, and external.firstPort gives each its own: set only one of them" }}
+{{- end }}
+{{- range $set := ternary (include "weir.sets" . | fromYamlArray) list (not (empty $external.type)) }}
+{{- range $ordinal := until (ternary (int $set.limit) 0 (contains "broker" $set.roles)) }}
+{{- $id := add $set.first $ordinal }}{{ $address := include "weir.externalAddress" (dict "root" $ "id" $id) }}
+{{- if hasPrefix ":" $address }}
+{{- fail (printf "external.host is not set: set it to the host that clients connect to, for example b{id}.kafka.example.com, or set external.hosts.%d" $id) }}
+{{- else if and (eq $external.type "NodePort") (eq (int ($external.bootstrap).nodePort) (int (add (int $external.firstNodePort) $id))) }}
+{{- fail (printf "external.bootstrap.nodePort is the port of broker %d: use another" $id) }}
+{{- else if hasKey $seen $address }}
+{{- fail (printf "several brokers would advertise %s: put {id} into external.host, or set external.firstPort" $address) }}
+{{- end }}
+{{- $_ := set $seen $address true }}
+{{- end }}
 {{- end }}
 {{- end }}
 

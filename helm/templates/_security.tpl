@@ -11,11 +11,35 @@ older chart that lack the security defaults. The cluster could then have a certi
 {{- end }}
 {{- end }}
 
-{{/* Whether this release enables or disables TLS between the installed nodes. */}}
-{{- define "weir.changesNodes" -}}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "weir.name" .) }}
-{{- if ne (contains "CONTROLLER:SSL" (toString .data)) (eq (include "weir.isSecured" $) "true") }}true{{ end }}
+{{/* The step of securing a running cluster: empty, listeners, nodes or done. */}}
+{{- define "weir.migration" -}}
+{{- if include "weir.isSecured" . }}{{ .Values.security.migration | default "" }}{{ end }}
 {{- end }}
+
+{{/* Whether a secured cluster still serves clients without credentials. */}}
+{{- define "weir.staysOpen" -}}
+{{- if has (include "weir.migration" .) (list "listeners" "nodes") }}true{{ end }}
+{{- end }}
+
+{{- define "weir.nodesUseTls" -}}
+{{- if ne (include "weir.migration" .) "listeners" }}{{ include "weir.isSecured" . }}{{ end }}
+{{- end }}
+
+{{/* open, secured, or the step of the migration. */}}
+{{- define "weir.securityStage" -}}
+{{- include "weir.migration" . | default (ternary "secured" "open" (eq (include "weir.isSecured" .) "true")) }}
+{{- end }}
+
+{{/* The same for the installed release. Empty if it is unknown. */}}
+{{- define "weir.installedStage" -}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "weir.name" .) }}
+{{- dig "metadata" "annotations" "weir/security" (ternary "secured" "open" (contains "CONTROLLER:SSL" (toString .data))) . }}
+{{- end }}
+{{- end }}
+
+{{/* The issuer of the tokens of service accounts, if pods authenticate with them. */}}
+{{- define "weir.issuer" -}}
+{{- ((.Values.security).serviceAccounts).issuer | default "" }}
 {{- end }}
 
 {{/* Whether metrics and probes are served over TLS, with the nodes' certificate. */}}
@@ -36,8 +60,26 @@ older chart that lack the security defaults. The cluster could then have a certi
 {{- end }}
 
 {{- define "weir.protocols" -}}
-{{- $internal := include "weir.protocol" (dict "root" . "from" "internal") }}{{ $external := include "weir.protocol" (dict "root" . "from" "external") -}}
-INTERNAL:{{ $internal }},EXTERNAL:{{ $external }},{{ if include "weir.isSecured" . }}NODES:SSL,CONTROLLER:SSL{{ else }}CONTROLLER:PLAINTEXT{{ end }}
+{{- $internal := include "weir.protocol" (dict "root" . "from" "internal") }}{{ $external := include "weir.protocol" (dict "root" . "from" "external") }}
+{{- if include "weir.staysOpen" . }}INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT,{{ else }}INTERNAL:{{ $internal }},EXTERNAL:{{ $external }},{{ end }}
+{{- if include "weir.migration" . }}SECURE:{{ $internal }},NODES:SSL,QUORUM:SSL,CONTROLLER:PLAINTEXT
+{{- else if include "weir.isSecured" . }}NODES:SSL,CONTROLLER:SSL
+{{- else }}CONTROLLER:PLAINTEXT
+{{- end }}
+{{- end }}
+
+{{/* The client listeners of a secured cluster that are not open, with their protocols. */}}
+{{- define "weir.securedListeners" -}}
+{{- $isClosed := not (include "weir.staysOpen" .) }}
+{{- if $isClosed }}
+internal: {{ include "weir.protocol" (dict "root" . "from" "internal") }}
+{{- end }}
+{{- if include "weir.migration" . }}
+secure: {{ include "weir.protocol" (dict "root" . "from" "internal") }}
+{{- end }}
+{{- if and $isClosed .Values.external.type }}
+external: {{ include "weir.protocol" (dict "root" . "from" "external") }}
+{{- end }}
 {{- end }}
 
 {{/* The common name of the nodes' certificate, which is a super user. It is limited to 64 characters. */}}
@@ -45,10 +87,10 @@ INTERNAL:{{ $internal }},EXTERNAL:{{ $external }},{{ if include "weir.isSecured"
 {{ .Values.security.certificate.commonName | default (printf "%s.%s" (include "weir.name" .) .Release.Namespace | trunc 64 | trimSuffix "." | trimSuffix "-") }}
 {{- end }}
 
-{{/* The bootstrap address for the chart's jobs and for `kubectl exec`. In a secured cluster, it is the listener that
+{{/* The bootstrap address for the reconciler, the jobs and for `kubectl exec`. In a secured cluster, it is the listener that
 accepts the nodes' certificate. */}}
 {{- define "weir.bootstrap" -}}
-{{- if include "weir.isSecured" . }}{{ include "weir.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:9091
+{{- if include "weir.nodesUseTls" . }}{{ include "weir.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:9091
 {{- else }}{{ include "weir.name" . }}:9092
 {{- end }}
 {{- end }}
@@ -66,36 +108,49 @@ ssl.truststore.type=PEM
 ssl.truststore.location=/etc/weir/authority.pem
 {{- end }}
 
-{{/* Security settings of every node. Certificate options in `settings` affect only clients, so that nodes can still
-authenticate to each other. */}}
+{{/* Security settings of a node: {root, set}. Certificate options in `settings` affect only clients, so that nodes can
+still authenticate to each other. */}}
 {{- define "weir.securityProperties" -}}
-{{- $security := .Values.security }}{{ $rule := "RULE:^CN=([^,]*).*$/$1/" -}}
-{{ include "weir.stores" . }}
+{{- $root := .root }}{{ $security := .root.Values.security }}{{ $isBroker := contains "broker" .set.roles }}
+{{- /* The second rule finds a name after other attributes, unless an escaped comma could imitate it. */}}
+{{- $rule := `RULE:^CN=([^,]*).*$/$1/,RULE:^[^\\\\]*?,CN=([^,]*).*$/$1/` -}}
+{{ include "weir.stores" $root }}
 ssl.principal.mapping.rules={{ $rule }}
-{{- range list "nodes" "controller" }}
+{{- range compact (list (ternary "nodes" "" $isBroker) (ternary "controller" "quorum" (empty (include "weir.migration" $root)))) }}
 listener.name.{{ . }}.ssl.client.auth=required
 listener.name.{{ . }}.ssl.principal.mapping.rules={{ $rule }}
 {{- end }}
-{{- range $from := list "internal" "external" }}
-{{- if eq (include "weir.protocol" (dict "root" $ "from" $from)) "SSL" }}
-listener.name.{{ $from }}.ssl.client.auth=required
+{{- if $isBroker }}{{ include "weir.clientSecurity" $root }}{{ end }}
+{{- if $security.authorizer }}
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:{{ include "weir.nodeName" $root }}{{ range $security.superUsers }};User:{{ . }}{{ end }}
+{{- if include "weir.staysOpen" $root }};User:ANONYMOUS{{ end }}
 {{- end }}
 {{- end }}
-{{- if $security.externalSecret }}
+
+{{/* How clients authenticate to a broker. */}}
+{{- define "weir.clientSecurity" -}}
+{{- $security := .Values.security }}
+sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256
+{{- if include "weir.staysOpen" . }}
+weir.services.anonymous.enable=true
+weir.inter.broker.extra.listeners=INTERNAL,NODES
+{{- else if $security.externalSecret }}
 listener.name.external.ssl.keystore.key=
 listener.name.external.ssl.keystore.location=/etc/weir/external.pem
 {{- end }}
-sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256
-{{- if $security.authorizer }}
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:{{ include "weir.nodeName" . }}{{ range $security.superUsers }};User:{{ . }}{{ end }}
-{{- end }}
-{{- range $name, $_ := $security.secretSettings }}
-{{ $name }}=${secrets:/etc/weir/secrets:{{ $name }}}
-{{- if regexMatch "^(listener\\.name\\.[a-z]+\\.)?sasl\\.jaas\\.config$" $name }}
-{{- $ofPlain := printf "%splain.sasl.jaas.config" (trimSuffix "sasl.jaas.config" $name) }}
-{{- if not (hasKey $security.secretSettings $ofPlain) }}
-{{ $ofPlain }}=${secrets:/etc/weir/secrets:{{ $name }}}
+{{- $usual := get (.Values.settings | default dict) "sasl.enabled.mechanisms" | default "SCRAM-SHA-512,SCRAM-SHA-256" }}
+{{- range $name, $protocol := include "weir.securedListeners" . | fromYaml }}
+{{- $hasTokens := and (include "weir.issuer" $) (ne $name "external") }}
+{{- if eq $protocol "SSL" }}
+listener.name.{{ $name }}.ssl.client.auth=required
+{{- else if and (eq $protocol "SASL_SSL") (or $security.iam $hasTokens) }}
+{{- $added := ternary "AWS_MSK_IAM,OAUTHBEARER" "OAUTHBEARER" (eq $security.iam true) }}
+listener.name.{{ $name }}.sasl.enabled.mechanisms={{ printf "%s,%s" $usual $added | nospace | splitList "," | uniq | join "," }}
+{{- if $hasTokens }}
+listener.name.{{ $name }}.sasl.oauthbearer.jwks.endpoint.url=https://kubernetes.default.svc/openid/v1/jwks
+listener.name.{{ $name }}.sasl.oauthbearer.expected.issuer={{ include "weir.issuer" $ }}
+listener.name.{{ $name }}.sasl.oauthbearer.expected.audience={{ $security.serviceAccounts.audience | default (include "weir.clusterId" $) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -112,10 +167,9 @@ security.protocol=SSL
 are always needed} */}}
 {{- define "weir.providers" -}}
 {{- $classes := dict "env" "EnvVar" "secrets" "Directory" }}{{ $names := .names }}
-{{- if include "weir.isSecured" .root }}
-{{- with .root.Values.security }}
-{{- if or .secretSettings (and .certificate.secret (not .certificate.combined)) }}{{ $names = append $names "secrets" }}{{ end }}
-{{- end }}
+{{- $certificate := (.root.Values.security).certificate | default dict }}
+{{- if or (include "weir.secretSettings" (dict "root" .root) | fromJson) (and $certificate.secret (not $certificate.combined)) }}
+{{- $names = append $names "secrets" }}
 {{- end }}
 {{- if $names }}
 config.providers={{ join "," $names }}
@@ -125,20 +179,20 @@ config.providers.{{ . }}.class=org.apache.kafka.common.config.provider.{{ get $c
 {{- end }}
 {{- end }}
 
-{{/* The volume with settings, certificates and secrets. It is mounted as a directory, so that pods see renewed files.
-{root, isCommand: do not wait for a certificate that cert-manager has not issued yet, files: additional files from
-Secrets, keyed by path} */}}
+{{/* The volume with certificates, secrets and the files of the ConfigMap, if a pod needs it. It is mounted as a
+directory, so that pods see renewed files. {root, isNode: with the secret settings, readsFiles: with the ConfigMap even
+without TLS, precedesRelease: the objects of the release may not exist yet} */}}
 {{- define "weir.settingsVolume" -}}
-{{- $security := .root.Values.security }}{{ $name := include "weir.name" .root -}}
+{{- $name := include "weir.name" .root }}{{ $isSecured := include "weir.isSecured" .root }}
+{{- $secrets := ternary (include "weir.secretSettings" . | fromJson) dict (eq .isNode true) }}
+{{- if or $isSecured $secrets .readsFiles -}}
 name: settings
-{{- if not (include "weir.isSecured" .root) }}
-configMap: {name: {{ $name }}}
-{{- else }}
-{{- $certificate := $security.certificate }}{{ $files := .files | default dict }}
-{{- range $setting, $from := $security.secretSettings }}{{ $files = set $files (printf "secrets/%s" $setting) $from }}{{ end }}
 projected:
   sources:
+    {{- if and (or $isSecured .readsFiles) (not .precedesRelease) }}
     - configMap: {name: {{ $name }}}
+    {{- end }}
+    {{- if $isSecured }}{{ $certificate := .root.Values.security.certificate }}
     - secret:
         name: {{ $certificate.secret | default (printf "%s-certificate" $name) }}
         items:
@@ -149,14 +203,15 @@ projected:
           - {key: tls.key, path: node.key}
           - {key: tls.crt, path: node.crt}
           {{- end }}
-        {{- if and .isCommand (not $certificate.secret) }}
+        {{- if and .precedesRelease (not $certificate.secret) }}
         optional: true
         {{- end }}
-    {{- with $security.externalSecret }}
+    {{- with and .isNode .root.Values.security.externalSecret }}
     - secret: {name: {{ . }}, items: [{key: tls-combined.pem, path: external.pem}]}
     {{- end }}
-    {{- range $path, $from := $files }}
-    - secret: {name: {{ $from.secret }}, items: [{key: {{ $from.key | quote }}, path: {{ $path }}}]}
+    {{- end }}
+    {{- range $setting, $from := $secrets }}
+    - secret: {name: {{ $from.secret }}, items: [{key: {{ $from.key | quote }}, path: secrets/{{ $setting }}}]}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
-{{/* server.properties of one node: {root, set, id}. Later lines take precedence, so user settings come last. */}}
+{{/* server.properties of a node: {root, set, id, precedesRelease}. The id @NODE_ID@ stands for any pod of the set. Later
+lines take precedence, so user settings come last. */}}
 {{- define "weir.properties" -}}
 {{- $root := .root }}{{ $values := .root.Values }}
 {{- $replicas := min 3 (int $values.broker.replicas) -}}
@@ -6,7 +7,7 @@ process.roles={{ .set.roles }}
 node.id={{ .id }}
 cluster.id={{ include "weir.clusterId" $root }}
 controller.quorum.voters={{ include "weir.voters" $root }}
-controller.listener.names=CONTROLLER
+controller.listener.names={{ include "weir.controllerListeners" $root }}
 {{ include "weir.listeners" . }}
 listener.security.protocol.map={{ include "weir.protocols" $root }}
 weir.http.address=0.0.0.0:9644
@@ -27,16 +28,26 @@ weir.balancer.mode=balance
 {{- end }}
 {{- include "weir.storeProperties" . }}
 {{- if include "weir.isSecured" $root }}
-{{ include "weir.securityProperties" $root }}
+{{ include "weir.securityProperties" . }}
 {{- end }}
-{{- range $name, $value := $values.settings }}
-{{ $name }}={{ include "weir.value" $value }}
+{{- include "weir.secretProperties" . }}
+{{- $moved := include "weir.movedSettings" $root | fromJson }}
+{{- range $name, $value := $values.settings }}{{ if not (hasKey $moved $name) }}
+{{- include "weir.clientProperty" (list $root $name (include "weir.value" $value)) }}
+{{- end }}{{ end }}
+{{- end }}
+
+{{/* A line that may have the prefix of a client listener: (list ROOT NAME VALUE). SECURE gets the settings of INTERNAL. */}}
+{{- define "weir.clientProperty" }}
+{{ index . 1 }}={{ last . }}
+{{- if and (include "weir.migration" (first .)) (hasPrefix "listener.name.internal." (index . 1)) }}
+listener.name.secure.{{ index . 1 | trimPrefix "listener.name.internal." }}={{ last . }}
 {{- end }}
 {{- end }}
 
 {{- define "weir.brokerProperties" -}}
 {{- $broker := .root.Values.broker -}}
-inter.broker.listener.name={{ ternary "NODES" "INTERNAL" (eq (include "weir.isSecured" .root) "true") }}
+inter.broker.listener.name={{ ternary "NODES" "INTERNAL" (eq (include "weir.nodesUseTls" .root) "true") }}
 {{- include "weir.providers" (dict "root" .root "names" (list "env")) }}
 broker.rack=${env:RACK}
 weir.shutdown.wait.ms={{ mul 1000 (int $broker.shutdownWaitSeconds) }}
@@ -51,23 +62,43 @@ weir.storage.autoscaling.target.percent={{ int $broker.volume.autoscaling.target
 {{- end }}
 {{- end }}
 
-{{- define "weir.listeners" -}}
-{{- $listeners := list }}{{ $advertised := list }}{{ $host := include "weir.host" . }}
+{{/* The listeners of a set: {root, set}. SECURE and QUORUM are the ports with TLS of a cluster that was secured while it
+ran. */}}
+{{- define "weir.listenersOf" -}}
+{{- $migration := include "weir.migration" .root }}
 {{- if contains "broker" .set.roles }}
-{{- $listeners = append $listeners "INTERNAL://:9092" }}
-{{- $advertised = append $advertised (printf "INTERNAL://%s:9092" $host) }}
+- {name: INTERNAL, port: 9092}
 {{- if include "weir.isSecured" .root }}
-{{- $listeners = append $listeners "NODES://:9091" }}
-{{- $advertised = append $advertised (printf "NODES://%s:9091" $host) }}
+- {name: NODES, port: 9091}
+{{- end }}
+{{- if $migration }}
+- {name: SECURE, port: 9095}
 {{- end }}
 {{- if .root.Values.external.type }}
-{{- $listeners = append $listeners (printf "EXTERNAL://:%d" (int .root.Values.external.port)) }}
-{{- $advertised = append $advertised (printf "EXTERNAL://%s" (include "weir.externalAddress" .)) }}
+- {name: EXTERNAL, port: {{ int .root.Values.external.port }}}
 {{- end }}
 {{- end }}
 {{- if contains "controller" .set.roles }}
-{{- $listeners = append $listeners "CONTROLLER://:9093" }}
-{{- $advertised = append $advertised (printf "CONTROLLER://%s:9093" $host) }}
+{{- range include "weir.controllerListeners" .root | splitList "," | sortAlpha }}
+- {name: {{ . }}, port: {{ ternary 9090 9093 (eq . "QUORUM") }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Nodes connect to the first. */}}
+{{- define "weir.controllerListeners" -}}
+{{- get (dict "listeners" "CONTROLLER,QUORUM" "nodes" "QUORUM,CONTROLLER" "done" "QUORUM") (include "weir.migration" .) | default "CONTROLLER" }}
+{{- end }}
+
+{{- define "weir.listeners" -}}
+{{- $listeners := list }}{{ $advertised := list }}
+{{- range include "weir.listenersOf" . | fromYamlArray }}
+{{- $address := printf "%s:%d" (include "weir.host" $) (int .port) }}
+{{- if eq .name "EXTERNAL" }}
+{{- if kindIs "string" $.id }}{{ $address = "${env:EXTERNAL_@NODE_ID@}" }}{{ else }}{{ $address = include "weir.externalAddress" $ }}{{ end }}
+{{- end }}
+{{- $listeners = append $listeners (printf "%s://:%d" .name (int .port)) }}
+{{- $advertised = append $advertised (printf "%s://%s" .name $address) }}
 {{- end -}}
 listeners={{ join "," $listeners }}
 advertised.listeners={{ join "," $advertised }}
@@ -78,24 +109,26 @@ advertised.listeners={{ join "," $advertised }}
 {{- with .root.Values.external }}{{ get .hosts $id | default (replace "{id}" $id .host) }}{{ end }}
 {{- end }}
 
+{{/* The port of a broker's own Service: {root, id} */}}
+{{- define "weir.externalPort" -}}
+{{- with .root.Values.external }}{{ if .firstPort }}{{ add (int .firstPort) $.id }}{{ else }}{{ int .port }}{{ end }}{{ end }}
+{{- end }}
+
 {{/* The address of a node for external clients. */}}
 {{- define "weir.externalAddress" -}}
-{{- $external := .root.Values.external }}{{ $id := toString .id }}
-{{- $host := include "weir.externalHost" . }}
-{{- $port := int $external.advertisedPort | default (int $external.port) }}
-{{- if eq $external.type "NodePort" }}
-{{- $host = $host | default "${env:MACHINE}" }}{{ $port = add (int $external.firstNodePort) .id }}
+{{- $external := .root.Values.external }}{{ $host := include "weir.externalHost" . }}
+{{- if eq $external.type "NodePort" -}}
+{{ $host | default "${env:MACHINE}" }}:{{ add (int $external.firstNodePort) .id }}
+{{- else -}}
+{{ $host }}:{{ int $external.advertisedPort | default (include "weir.externalPort" .) }}
 {{- end }}
-{{- if not $host }}
-{{- fail (printf "external.host is not set: set it to the host that clients connect to, for example b{id}.kafka.example.com, or set external.hosts.%s" $id) }}
-{{- end -}}
-{{ $host }}:{{ $port }}
 {{- end }}
 
 {{- define "weir.voters" -}}
 {{- $set := first (include "weir.sets" . | fromYamlArray) }}{{ $voters := list }}
+{{- $port := ternary 9090 9093 (hasPrefix "QUORUM" (include "weir.controllerListeners" .)) }}
 {{- range $id := until (int .Values.controller.replicas) }}
-{{- $voters = append $voters (printf "%d@%s:9093" $id (include "weir.host" (dict "root" $ "set" $set "id" $id))) }}
+{{- $voters = append $voters (printf "%d@%s:%d" $id (include "weir.host" (dict "root" $ "set" $set "id" $id)) $port) }}
 {{- end }}
 {{- join "," $voters }}
 {{- end }}

@@ -1,8 +1,6 @@
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ include "weir.name" . }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "") | nindent 2 }}
   {{- with (.Values.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -12,9 +10,7 @@ automountServiceAccountToken: false
 # Brokers only have permission to expand their own volumes, and to see whether a rollout is in progress.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata:
-  name: {{ include "weir.name" . }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "") | nindent 2 }}
 rules:
   {{- if .Values.broker.volume.autoscaling.enabled }}
   - apiGroups: [""]
@@ -38,9 +34,7 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata:
-  name: {{ include "weir.name" . }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "weir.name" . }}}
 subjects:
   - {kind: ServiceAccount, name: {{ include "weir.name" . }}, namespace: {{ .Release.Namespace }}}

@@ -5,6 +5,7 @@ needs no new certificate. */}}
 {{- $name := include "weir.name" . }}{{ $domain := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
 {{- $hosts := $certificate.hosts }}
 {{- if and .Values.external.type (not .Values.security.externalSecret) }}
+{{- $hosts = append $hosts ((.Values.external.bootstrap).host | default "") }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
 {{- if contains "broker" $set.roles }}
 {{- range $ordinal := until (int $set.limit) }}
@@ -20,9 +21,7 @@ needs no new certificate. */}}
 {{- end }}
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "") | nindent 2 }}
 spec:
   secretName: {{ $name }}-certificate
   issuerRef: {{- toYaml $certificate.issuer | nindent 4 }}

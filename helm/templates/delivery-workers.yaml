@@ -1,11 +1,9 @@
 {{- if include "weir.hasWorkers" . }}
-{{- $name := printf "%s-delivery-worker" (include "weir.name" .) }}{{ $workers := .Values.deliveries.workers }}
+{{- $workers := .Values.deliveries.workers }}
 # Workers have their own identity in the cloud, so they cannot reach the bucket of tiered storage.
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "-delivery-worker") | nindent 2 }}
   {{- with ($workers.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -13,9 +11,7 @@ automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "-delivery-worker") | nindent 2 }}
     app.kubernetes.io/component: delivery-worker
 spec:
   replicas: {{ int $workers.replicas }}
@@ -24,27 +20,21 @@ spec:
   selector:
     matchLabels: {{- include "weir.workerSelector" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "weir.workerSelector" . | nindent 8 }}
-        {{- with $workers.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- with $workers.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec: {{- mergeOverwrite (include "weir.workerPodSpec" . | fromYaml) (deepCopy ($workers.podSpec | default dict)) | toYaml | nindent 6 }}
+    metadata: {{- include "weir.podMetadata" (dict "labels" (include "weir.workerSelector" .) "values" $workers) | nindent 6 }}
+    {{- $pod := dict "root" . "values" $workers "grants" .Values.deliveries.credentialsSecret "spec" (include "weir.workerSpec" . | fromYaml) }}
+    spec: {{- include "weir.pod" (set $pod "steps" (list (include "weir.workerContainer" . | fromYaml))) | nindent 6 }}
 {{- with $workers.allowedTo }}
 ---
 # Workers have no port. They reach the brokers, DNS and the listed destinations.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ "-delivery-worker") | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "weir.workerSelector" $ | nindent 6 }}
   policyTypes: [Ingress, Egress]
   egress:
-    - ports: [{port: {{ ternary 9091 9092 (eq (include "weir.isSecured" $) "true") }}}]
+    - ports: [{port: {{ ternary 9091 9092 (eq (include "weir.nodesUseTls" $) "true") }}}]
       to:
         - podSelector:
             matchLabels: {{- include "weir.selector" $ | nindent 14 }}

@@ -7,9 +7,7 @@
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "weir.name" $ }}-{{ .name }}
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ (printf "-%s" .name)) | nindent 2 }}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow

@@ -4,9 +4,7 @@
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ "") | nindent 2 }}
     {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   selector:
@@ -29,9 +27,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ "") | nindent 2 }}
     {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   {{- $job := printf "job=%q,namespace=%q" (printf "%s-nodes" $name) $.Release.Namespace }}
@@ -41,9 +37,7 @@ spec:
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ $name }}-dashboards
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ "-dashboards") | nindent 2 }}
     grafana_dashboard: "1"
 data: {{- ($.Files.Glob "files/dashboards/*.json").AsConfig | nindent 2 }}
 {{- end }}

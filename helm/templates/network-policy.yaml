@@ -3,9 +3,7 @@
 # A policy closes all ports of its pods that it does not list. Policies add up, so one policy covers both APIs.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ include "weir.name" . }}-apis
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "-apis") | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "weir.selector" . | nindent 6 }}
@@ -16,6 +14,10 @@ spec:
     - ports: [{port: 8081}]
       {{- with $registry }}
       from: {{- toYaml . | nindent 8 }}
+        {{- if ($.Values.apply).schemas }}
+        - podSelector:
+            matchLabels: {{- include "weir.reconcilerSelector" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
     {{- end }}
     {{- if include "weir.hasAws" . }}
@@ -24,5 +26,5 @@ spec:
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
-    - ports: [{port: 9091}, {port: 9092}, {port: 9093}, {port: 9644}{{ if .Values.external.type }}, {port: {{ int .Values.external.port }}}{{ end }}]
+    - ports: [{port: 9091}, {port: 9092}, {port: 9093}, {port: 9644}{{ if include "weir.migration" . }}, {port: 9090}, {port: 9095}{{ end }}{{ if .Values.external.type }}, {port: {{ int .Values.external.port }}}{{ end }}]
 {{- end }}

@@ -1,48 +1,54 @@
-{{- range $set := include "weir.sets" . | fromYamlArray }}
+{{- $sets := include "weir.sets" . | fromYamlArray }}
+{{- range $set := $sets }}
 {{- $part := dict "root" $ "set" $set }}{{ $values := get $.Values $set.values }}
-{{- $name := printf "%s-%s" (include "weir.name" $) $set.name }}
-{{- /* Volume claim templates are immutable. Brokers expand their volumes themselves. */}}
+{{- $name := printf "%s-%s" (include "weir.name" $) $set.name }}{{ $isScaled := eq $set.name "broker" }}
+{{- $replicas := ternary (include "weir.keptReplicas" $) (toString $set.replicas) $isScaled }}
+{{- /* Volume claim templates are immutable, but release 0.3 let users raise the size. */}}
 {{- $size := $values.volume.size }}
 {{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
 {{- $size = (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage }}
-{{- if and .status (lt (int .status.readyReplicas) (int .spec.replicas)) (not $.Values.upgradeWhileDegraded) }}
+{{- if and .status (lt (int .status.readyReplicas) (int .spec.replicas)) (not (or $.Values.upgradeWhileDegraded $.Values.offline)) }}
 {{- include "weir.checkPodsReady" (dict "root" $ "name" $name "first" $set.first "count" (min .spec.replicas $set.replicas)) }}
 {{- end }}
 {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels: {{- include "weir.labels" $ | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ (printf "-%s" $set.name)) | nindent 2 }}
     app.kubernetes.io/component: {{ $set.name }}
+  annotations:
+    weir/reconciled: {{ ternary "" "true" (and $isScaled (ne $replicas "")) | quote }}
+    {{- if and $isScaled $.Values.combined }}
+    # If the values no longer need this set, it stays until the reconciler has drained its brokers.
+    argocd.argoproj.io/sync-options: Prune=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    {{- end }}
 spec:
   serviceName: {{ include "weir.name" $ }}-nodes
-  replicas: {{ $set.replicas }}
+  {{- with $replicas }}
+  replicas: {{ . }}
+  {{- end }}
   ordinals: {start: {{ $set.first }}}
   # A new quorum needs all its controllers. Also, a pod that fails to start must be replaced once the cause is fixed.
   podManagementPolicy: Parallel
-  # Wait until a new pod's address has propagated before replacing the next pod. Otherwise clients would lose two
-  # brokers.
-  minReadySeconds: 10
+  minReadySeconds: {{ int (dig "minReadySeconds" 35 $.Values.AsMap) }}
+  {{- if and $isScaled $.Values.combined }}
+  # The reconciler replaces these pods after those of the other set, so that only one broker is away.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
   updateStrategy:
     type: RollingUpdate
-    rollingUpdate: {partition: {{ include "weir.updateFrom" $part }}}
+    rollingUpdate: {partition: {{ include "weir.updateFrom" (dict "root" $ "set" $set "last" (last $sets)) }}}
+  {{- end }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "weir.podLabels" $part | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "weir.podLabels" $part | nindent 8 }}
-        {{- if contains "broker" $set.roles }}
-        weir/broker: "true"
-        {{- end }}
-        {{- with $values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations:
-        # A hash of the first node's settings. Those of the other nodes differ only in the id.
-        weir/settings: {{ printf "%s %s" (include "weir.properties" (dict "root" $ "set" $set "id" $set.first)) (toJson $.Values.external) | sha256sum }}
-        {{- with $values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
-    spec: {{- mergeOverwrite (include "weir.podSpec" $part | fromYaml) (deepCopy $values.podSpec) | toYaml | nindent 6 }}
+    {{- $labels := include "weir.podLabels" $part }}
+    {{- if contains "broker" $set.roles }}{{ $labels = printf "%s\nweir/broker: 'true'" $labels }}{{ end }}
+    {{- $hash := dict "weir/secret-settings" (include "weir.movedSettings" $ | sha256sum) }}
+    metadata: {{- include "weir.podMetadata" (dict "labels" $labels "annotations" $hash "values" $values) | nindent 6 }}
+    spec: {{- include "weir.nodePod" $part | nindent 6 }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -53,11 +59,11 @@ spec:
         resources: {requests: {storage: {{ $size }}}}
 {{- end }}
 
-{{- /* The number of pods in a set that are not updated: all except the canaries. */}}
+{{- /* The number of pods in a set that are not updated: all except the canaries. {root, set, last: the last set} */}}
 {{- define "weir.updateFrom" -}}
 {{- $canaries := int .root.Values.broker.canaries }}
-{{- if or (eq $canaries 0) (not (contains "broker" .set.roles)) }}0
-{{- else if or (eq .set.name "broker") (eq (include "weir.brokersAlone" .root) "0") }}{{ max 0 (sub (int .set.replicas) $canaries) }}
+{{- if or (eq $canaries 0) .root.Values.offline (not (contains "broker" .set.roles)) }}0
+{{- else if or (eq .set.name .last.name) (eq (int .last.replicas) 0) }}{{ max 0 (sub (int .set.replicas) $canaries) }}
 {{- else }}{{ .set.replicas }}
 {{- end }}
 {{- end }}

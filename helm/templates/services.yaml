@@ -1,9 +1,7 @@
 # The bootstrap Service for clients. It selects any ready broker.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "weir.name" . }}
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "") | nindent 2 }}
 spec:
   selector: {{- include "weir.selector" . | nindent 4 }}
     weir/broker: "true"
@@ -11,6 +9,9 @@ spec:
     - {name: internal, port: 9092, targetPort: internal}
     {{- if include "weir.isSecured" . }}
     - {name: nodes, port: 9091, targetPort: nodes}
+    {{- end }}
+    {{- if include "weir.migration" . }}
+    - {name: secure, port: 9095, targetPort: secure}
     {{- end }}
     {{- if eq (include "weir.consoleAccess" .) "service" }}
     - {name: console, port: 9644, targetPort: http, appProtocol: https}
@@ -26,9 +27,7 @@ spec:
 # Gives every node a DNS name. This includes nodes that are not ready, because they need the name to become ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "weir.name" . }}-nodes
-  labels: {{- include "weir.labels" . | nindent 4 }}
+metadata: {{- include "weir.metadata" (list . "-nodes") | nindent 2 }}
     weir/nodes: "true"
 spec:
   clusterIP: None
@@ -39,43 +38,56 @@ spec:
     {{- if include "weir.isSecured" . }}
     - {name: nodes, port: 9091}
     {{- end }}
+    {{- if include "weir.migration" . }}
+    - {name: secure, port: 9095}
+    - {name: quorum, port: 9090}
+    {{- end }}
     - {name: controller, port: 9093}
     - {name: http, port: 9644, targetPort: http}
-{{- if .Values.external.type }}
+{{- $external := .Values.external }}
+{{- if $external.type }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
-{{- if contains "broker" $set.roles }}
-{{- range $ordinal := until (int $set.limit) }}
-{{- include "weir.externalService" (dict "root" $ "set" $set "id" (add $set.first $ordinal)) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-
-{{- define "weir.externalService" }}
-{{- $external := .root.Values.external }}
+{{- range $ordinal := until (ternary (int $set.limit) 0 (contains "broker" $set.roles)) }}{{ $id := add $set.first $ordinal }}
 ---
 # Exposes one broker to external clients.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "weir.name" .root }}-external-{{ .id }}
-  labels: {{- include "weir.labels" .root | nindent 4 }}
-  annotations: {{- toYaml $external.annotations | replace "{id}" (toString .id) | nindent 4 }}
+metadata: {{- include "weir.metadata" (list $ (printf "-external-%d" $id)) | nindent 2 }}
+  {{- /* Argo CD removes it only after the reconciler has drained its broker. */}}
+  {{- $annotations := merge (deepCopy $external.annotations) (dict "argocd.argoproj.io/sync-options" "PruneLast=true") }}
+  annotations: {{- toYaml $annotations | replace "{id}" (toString $id) | nindent 4 }}
 spec:
-  type: {{ $external.type }}
   publishNotReadyAddresses: true
-  selector: {{- include "weir.podLabels" . | nindent 4 }}
-    apps.kubernetes.io/pod-index: {{ .id | quote }}
-  {{- if eq $external.type "LoadBalancer" }}
-  {{- with $external.sourceRanges }}
-  loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- end }}
-  ports:
-    - name: external
-      port: {{ int $external.port }}
-      targetPort: external
-      {{- if eq $external.type "NodePort" }}
-      nodePort: {{ add (int $external.firstNodePort) .id }}
-      {{- end }}
+  selector: {{- include "weir.podLabels" (dict "root" $ "set" $set) | nindent 4 }}
+    apps.kubernetes.io/pod-index: {{ $id | quote }}
+  {{- $port := include "weir.externalPort" (dict "root" $ "id" $id) }}
+  {{- include "weir.externalPorts" (dict "external" $external "port" $port "nodePort" (add (int $external.firstNodePort) $id)) | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- if ($external.bootstrap).enabled }}
+---
+# The bootstrap Service for external clients. It selects any ready broker.
+apiVersion: v1
+kind: Service
+metadata: {{- include "weir.metadata" (list . "-external") | nindent 2 }}
+  annotations: {{- toYaml ($external.bootstrap.annotations | default dict) | nindent 4 }}
+spec:
+  selector: {{- include "weir.selector" . | nindent 4 }}
+    weir/broker: "true"
+  {{- include "weir.externalPorts" (dict "external" $external "port" (int $external.port) "nodePort" (int $external.bootstrap.nodePort)) | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- define "weir.externalPorts" -}}
+type: {{ .external.type }}
+{{- with and (eq .external.type "LoadBalancer") .external.sourceRanges }}
+loadBalancerSourceRanges: {{- toYaml . | nindent 2 }}
+{{- end }}
+ports:
+  - name: external
+    port: {{ .port }}
+    targetPort: external
+    {{- with and (eq .external.type "NodePort") .nodePort }}
+    nodePort: {{ . }}
+    {{- end }}
 {{- end }}

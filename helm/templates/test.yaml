@@ -1,16 +1,12 @@
 # `helm test` writes a record to all replicas and reads it back.
 {{- $topic := printf "%s-helm-test" (include "weir.name" .) }}
+{{- $pod := include "weir.jobPod" (dict "root" . "component" "test" "steps" (list
+    (dict "args" (list "topic" "create" $topic "--if-not-exists"))
+    (dict "args" (list "produce" $topic "--value" "hello"))
+    (dict "args" (list "consume" $topic "--from" "earliest" "--max" "1" "--timeout" "30"))
+    (dict "args" (list "topic" "delete" $topic)))) | fromYaml }}
+{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 apiVersion: v1
 kind: Pod
-metadata:
-  name: {{ include "weir.name" . }}-test
-  labels: {{- include "weir.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec: {{- include "weir.commands" (dict "root" $ "commands" (list
-    (list "topic" "create" $topic "--if-not-exists")
-    (list "produce" $topic "--value" "hello")
-    (list "consume" $topic "--from" "earliest" "--max" "1" "--timeout" "30")
-    (list "topic" "delete" $topic))) | nindent 2 }}
+metadata: {{- merge (dict "annotations" $hook) $pod.metadata (include "weir.metadata" (list . "-test") | fromYaml) | toYaml | nindent 2 }}
+spec: {{- toYaml $pod.spec | nindent 2 }}

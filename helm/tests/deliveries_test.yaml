@@ -5,8 +5,9 @@ tests:
     asserts: &nothing
       - notMatchRegex: {path: 'data["100.properties"]', pattern: weir.delivery}
         template: settings.yaml
-      - hasDocuments: {count: 0}
-        template: deliveries.yaml
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --file=/etc/weir-objects/values.json}
+        template: reconciler.yaml
+        documentSelector: {path: kind, value: Deployment}
       - hasDocuments: {count: 0}
         template: delivery-workers.yaml
   - it: an upgrade with older values does the same
@@ -76,7 +77,7 @@ tests:
         documentSelector: {path: kind, value: NetworkPolicy}
       - equal: {path: "spec.egress[2]", value: {to: [{ipBlock: {cidr: 192.0.2.0/24}}]}}
         documentSelector: {path: kind, value: NetworkPolicy}
-  - it: a job applies the definitions, whose values stay text and whose secrets stay apart
+  - it: the reconciler gets the definitions, whose values stay text
     set:
       deliveries:
         allowedDestinations: ["s3://lake/"]
@@ -85,35 +86,22 @@ tests:
             settings: {topic: t, to: "s3://lake/a", batch.bytes: 67108864, jq: "\"$(SECRET_0)\" as $x\n| {a: '}'}"}
             secrets: {aws.secret.access.key: {secret: lake, key: key}}
           b: {settings: {topic: t, to: "s3://lake/b"}, force: true}
-    template: deliveries.yaml
+    template: reconciler.yaml
+    documentSelector: &objects {path: kind, value: ConfigMap}
     asserts:
-      - equal:
-          path: "spec.template.spec.initContainers[0].args"
-          value:
-            - delivery
-            - apply
-            - --set=batch.bytes=67108864
-            - "--set=jq=\"$$(SECRET_0)\" as $$x\n| {a: '}'}"
-            - --set=to=s3://lake/a
-            - --set=topic=t
-            - --secret=aws.secret.access.key=env:SECRET_0
-            - "--"
-            - -a
-      - contains:
-          path: "spec.template.spec.initContainers[0].env"
-          content: &secret {name: SECRET_0, valueFrom: {secretKeyRef: {name: lake, key: key}}}
-      - equal:
-          path: "spec.template.spec.containers[0].args"
-          value: [delivery, apply, "--set=to=s3://lake/b", --set=topic=t, --force, "--", b]
-      - notContains: {path: "spec.template.spec.containers[0].env", content: *secret}
+      - matchRegex: {path: 'data["values.json"]', pattern: '"batch.bytes": 67108864,'}
+      - matchRegex: {path: 'data["values.json"]', pattern: '\Q"jq": "\"$(SECRET_0)\" as $x\n| {a: ''}''}"\E'}
+      - matchRegex: {path: 'data["values.json"]', pattern: '"aws.secret.access.key": {\s+"key": "key",\s+"secret": "lake"'}
+      - matchRegex: {path: 'data["values.json"]', pattern: '"b": {\s+"force": true'}
   - it: a definition can have a pattern, and a destination can be limited to users
     set:
       deliveries:
         allowedDestinations: ["s3://*--table-s3", "s3://lake/ users=User:a;User:b credentials=c"]
         definitions: {a: {settings: {topic.pattern: "t.*", to: "s3://lake/a"}}}
-    template: deliveries.yaml
+    template: reconciler.yaml
+    documentSelector: *objects
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--set=topic.pattern=t.*"}
+      - matchRegex: {path: 'data["values.json"]', pattern: '\Q"topic.pattern": "t.*"\E'}
   - it: definitions need an allowed destination
     set: {deliveries.definitions: {a: {settings: {topic: t, to: "s3://lake/a"}}}}
     template: settings.yaml

@@ -1,4 +1,4 @@
-suite: upgrades of an installed release
+suite: upgrades of a release that the chart of 0.3 has installed
 release: {name: weir, namespace: kafka, upgrade: true}
 kubernetesProvider:
   scheme:
@@ -48,25 +48,26 @@ tests:
     set: {clusterId: other}
     template: settings.yaml
     asserts: [{failedTemplate: {errorPattern: "the volumes belong to \"kafka-weir\""}}]
-  - it: removed brokers are drained before an upgrade and before a rollback
+  - it: brokers that are to be removed keep their pods until the reconciler has drained them
     set: {broker.replicas: 3}
-    template: fewer-brokers.yaml
-    documentSelector: {path: metadata.name, value: weir-drain}
+    template: nodes.yaml
+    documentSelector: {path: metadata.name, value: weir-broker}
+    asserts: [{equal: {path: spec.replicas, value: 5}}]
+  - it: a rollback to this revision drains the brokers that were added later
+    template: rollback.yaml
+    documentSelector: {path: kind, value: Job}
     asserts:
-      - equal: {path: 'metadata.annotations["helm.sh/hook"]', value: "pre-upgrade,pre-rollback"}
-      - contains: {path: "spec.template.spec.containers[0].args", content: "103"}
-  - it: an upgrade that removes no broker does not need a running cluster
-    set: {broker.replicas: 5}
-    template: fewer-brokers.yaml
-    documentSelector: {path: metadata.name, value: weir-drain}
-    asserts: [{equal: {path: 'metadata.annotations["helm.sh/hook"]', value: pre-rollback}}]
+      - equal: {path: 'metadata.annotations["helm.sh/hook"]', value: pre-rollback}
+      - equal: {path: "spec.template.spec.containers[0].args", value: [cluster, pre-rollback, weir-broker, --pods, "5", --timeout, "604800"]}
   - it: a new release is checked before a pod is replaced, with the settings of each set
     template: new-release.yaml
+    documentSelector: {path: kind, value: Job}
     set: {settings: {log.retention.hours: 72}, image.pullSecrets: [registry]}
     asserts:
       - equal: {path: 'metadata.annotations["helm.sh/hook"]', value: pre-upgrade}
-      - contains: {path: "spec.template.spec.initContainers[0].args", content: "process.roles=controller"}
-      - contains: {path: "spec.template.spec.containers[0].args", content: "log.retention.hours=72"}
+      - equal: {path: "spec.template.spec.initContainers[0].args", value: [cluster, pre-upgrade, weir, --controllers=3, --cluster-id=kafka-weir]}
+      - matchRegex: {path: "spec.template.spec.initContainers[1].args[4]", pattern: "^process.roles=controller\n"}
+      - matchRegex: {path: "spec.template.spec.containers[0].args[4]", pattern: "\nlog.retention.hours=72\n"}
       - equal: {path: "spec.template.spec.imagePullSecrets[0].name", value: registry}
   - it: the check can be disabled
     template: new-release.yaml
@@ -76,10 +77,10 @@ tests:
     template: NOTES.txt
     set: {security.certificate.secret: nodes}
     asserts: [{matchRegexRaw: {pattern: "kubectl --namespace kafka delete pods --selector app.kubernetes.io/name=weir,app.kubernetes.io/instance=weir"}}]
-  - it: users in the upgrade that enables TLS
+  - it: a step of securing the cluster cannot be skipped
     template: settings.yaml
-    set: {security.certificate.secret: nodes, security.users: {alice: {secret: passwords, key: alice}}}
-    asserts: [{failedTemplate: {errorPattern: "security.users cannot be created until all nodes use TLS: omit them"}}]
+    set: {security.certificate.secret: nodes, security.migration: nodes}
+    asserts: [{failedTemplate: {errorPattern: "security.migration cannot go from open to nodes"}}]
   - it: an upgrade that does not change TLS prints no such command
     template: NOTES.txt
     asserts: [{notMatchRegexRaw: {pattern: "delete pods"}}]
@@ -88,10 +89,8 @@ tests:
     template: nodes.yaml
     documentSelector: {path: metadata.name, value: weir-broker}
     asserts: [{equal: {path: spec.replicas, value: 5}}]
-  - it: brokers above a lower maximum are drained
-    set: {broker.autoscaling: {enabled: true, maxReplicas: 4}}
-    template: fewer-brokers.yaml
-    documentSelector: {path: metadata.name, value: weir-drain}
-    asserts:
-      - equal: {path: 'metadata.annotations["helm.sh/hook"]', value: "pre-upgrade,pre-rollback"}
-      - contains: {path: "spec.template.spec.containers[0].args", content: "104"}
+  - it: brokers above a lower maximum keep their external Services until they are drained
+    set: {broker.autoscaling: {enabled: true, maxReplicas: 4}, external.type: NodePort}
+    template: services.yaml
+    documentSelector: {path: metadata.name, value: weir-external-104}
+    asserts: [{equal: {path: "spec.ports[0].nodePort", value: 31104}}]

@@ -69,14 +69,15 @@ tests:
       - contains: {path: "spec.containers[0].env", content: {name: WEIR_BOOTSTRAP, value: "weir.kafka.svc.cluster.local:9091"}}
       - contains: {path: "spec.containers[0].volumeMounts", content: {name: settings, mountPath: /etc/weir, readOnly: true}}
       - equal: {path: "spec.volumes[0].projected.sources[1].secret.name", value: nodes}
-  - it: user passwords come from Secrets that nodes do not mount
-    templates: [users.yaml, nodes.yaml]
+  - it: user passwords come from Secrets that only the reconciler may read
     set: {security.users: {alice: {secret: passwords, key: a}}}
     asserts:
-      - equal: {path: "spec.template.spec.containers[0].args", value: [user, set, alice, --password-file, /etc/weir/users/alice]}
-        template: users.yaml
-      - contains: {path: "spec.template.spec.volumes[0].projected.sources", content: {secret: {name: passwords, items: [{key: a, path: users/alice}]}}}
-        template: users.yaml
+      - matchRegex: {path: 'data["values.json"]', pattern: '"alice": {\s+"password": {\s+"key": "a",\s+"secret": "passwords"'}
+        template: reconciler.yaml
+        documentSelector: {path: kind, value: ConfigMap}
+      - contains: {path: rules, content: {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: [passwords]}}
+        template: reconciler.yaml
+        documentSelector: {path: kind, value: Role}
       - lengthEqual: {path: "spec.template.spec.volumes[0].projected.sources", count: 2}
         template: nodes.yaml
   - it: cert-manager issues a certificate for all host names of the brokers
@@ -93,15 +94,19 @@ tests:
       - contains: {path: spec.dnsNames, content: b100.example.com}
       - contains: {path: spec.dnsNames, content: kafka.example.com}
       - equal: {path: spec.ipAddresses, value: [192.0.2.7]}
-  - it: nodes wait for the certificate, but the upgrade check does not
-    templates: [nodes.yaml, new-release.yaml]
+  - it: nodes wait for the certificate, but the upgrade check needs no object of the release
     set: {security.certificate: {secret: "", issuer: {name: authority}}}
     asserts:
       - equal: {path: "spec.template.spec.volumes[0].projected.sources[1].secret.name", value: weir-certificate}
+        template: nodes.yaml
       - notExists: {path: "spec.template.spec.volumes[0].projected.sources[1].secret.optional"}
         template: nodes.yaml
-      - equal: {path: "spec.template.spec.volumes[0].projected.sources[1].secret.optional", value: true}
+      - lengthEqual: {path: "spec.template.spec.volumes[0].projected.sources", count: 1}
         template: new-release.yaml
+        documentSelector: &job {path: kind, value: Job}
+      - equal: {path: "spec.template.spec.volumes[0].projected.sources[0].secret.optional", value: true}
+        template: new-release.yaml
+        documentSelector: *job
   - it: metrics and probes over TLS, with a token for metrics
     set:
       monitoring.serviceMonitor: true

@@ -1,25 +1,24 @@
 suite: standby
 release: {name: weir, namespace: kafka}
-templates: [standby.yaml, deliveries.yaml]
+templates: [reconciler.yaml]
 tests:
   - it: the default values create no pair
+    documentSelector: &reconciler {path: kind, value: Deployment}
     asserts: &nothing
-      - hasDocuments: {count: 0}
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --standby=dr}
   - it: an upgrade with older values does the same
     set: {standby: null}
+    documentSelector: *reconciler
     asserts: *nothing
-  - it: a job creates the pair with the files of the Secret
-    template: standby.yaml
+  - it: the reconciler creates the pair with the files of the Secret
     set: {standby: {secret: east, linkBack: true, settings: {partner.wait.ms: -1}}}
+    documentSelector: *reconciler
     asserts:
-      - equal:
-          path: "spec.template.spec.containers[0].args"
-          value: [mirror, create, --standby, --from=/etc/weir-link/primary.properties, --back=/etc/weir-link/standby.properties, --set=partner.wait.ms=-1, --, dr]
-      - contains: {path: spec.template.spec.volumes, content: {name: link, secret: {secretName: east}}}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --standby=dr}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --primary-config=/etc/weir-link/primary.properties}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --standby-config=/etc/weir-link/standby.properties}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --standby-set=partner.wait.ms=-1}
+      - contains: {path: spec.template.spec.volumes, content: {name: link, secret: {secretName: east, optional: true}}}
       - contains:
           path: "spec.template.spec.containers[0].volumeMounts"
           content: {name: link, mountPath: /etc/weir-link, readOnly: true}
-  - it: a new standby gets its deliveries from the primary
-    template: deliveries.yaml
-    set: {standby: {secret: east}, deliveries: {allowedDestinations: ["s3://lake/"], definitions: {d: {settings: {topic: t, to: "s3://lake/t"}}}}}
-    asserts: *nothing

@@ -6,7 +6,7 @@ tests:
     asserts:
       - notMatchRegex: {path: 'data["100.properties"]', pattern: "remote\\.(log|storage)"}
         template: settings.yaml
-      - lengthEqual: {path: spec.template.spec.volumes, count: 1}
+      - notExists: {path: spec.template.spec.volumes}
         template: nodes.yaml
       - notExists: {path: "spec.template.spec.containers[0].envFrom"}
         template: nodes.yaml
@@ -31,8 +31,10 @@ tests:
         documentSelector: {path: metadata.name, value: weir-controller}
       - equal: *fromSecret
         template: new-release.yaml
+        documentSelector: &job {path: kind, value: Job}
       - notContains: {path: "spec.template.spec.containers[0].args", content: --files-may-be-missing}
         template: new-release.yaml
+        documentSelector: *job
   - it: a key of a Secret and an authority become files of brokers and of the upgrade check
     set: {tieredStorage: {url: "s3://logs", credentials: {secret: bucket, key: aws}, caSecret: minio}}
     asserts:
@@ -58,13 +60,15 @@ tests:
         documentSelector: *broker
       - notExists: {path: "spec.template.spec.containers[0].envFrom"}
         template: nodes.yaml
-      - lengthEqual: {path: spec.template.spec.volumes, count: 1}
+      - notExists: {path: spec.template.spec.volumes}
         template: nodes.yaml
         documentSelector: {path: metadata.name, value: weir-controller}
       - contains: *volume
         template: new-release.yaml
+        documentSelector: *job
       - contains: *mount
         template: new-release.yaml
+        documentSelector: *job
   - it: the service account gets an identity, which the upgrade check does not need
     set:
       tieredStorage: {url: "gs://logs", instanceMetadata: true}
@@ -77,6 +81,7 @@ tests:
         template: settings.yaml
       - contains: {path: "spec.template.spec.containers[0].args", content: --files-may-be-missing}
         template: new-release.yaml
+        documentSelector: *job
   - it: a URL with credentials is rejected
     template: settings.yaml
     set: {tieredStorage.url: "s3://key:secret@logs"}

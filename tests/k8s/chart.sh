@@ -16,7 +16,7 @@ for values in ci/*.yaml; do
 done
 
 # More brokers restart none, and another setting restarts them.
-settings() { render 1.34.0 --show-only templates/nodes.yaml "$@" | grep 'weir/settings'; }
+settings() { render 1.34.0 --show-only templates/nodes.yaml --set external.type=NodePort "$@"; }
 [ "$(settings)" = "$(settings --set broker.replicas=9)" ] || { echo "the pods depend on how many there are"; exit 1; }
 [ "$(settings)" != "$(settings --set 'settings.log\.retention\.hours=1')" ] || { echo "a setting does not reach the pods"; exit 1; }
 

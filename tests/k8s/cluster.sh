@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A real Kubernetes on this machine: etcd, API server, controllers, scheduler, kubelets with containerd, kube-proxy, names, volumes that grow.
 #
-#   tests/k8s/cluster.sh up [MACHINES]     three by default, each a zone of its own: node0 in zone-0 ...
+#   tests/k8s/cluster.sh up [MACHINES]     three by default, each a zone of its own: node0 in zone-0 ... DNS caches for DNS_SECONDS=5
 #   tests/k8s/cluster.sh down
 #   tests/k8s/cluster.sh kubectl ARG...    also helm (3) and helm4; paths of charts are absolute
 #   tests/k8s/cluster.sh weir ARG...       target/release/weir as a client inside; `client` runs any other program so
@@ -149,7 +149,7 @@ Y
  authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: $pki/ca.crt}}, authorization: {mode: Webhook},
  tlsCertFile: $pki/node$n.crt, tlsPrivateKeyFile: $pki/node$n.key, clusterDNS: [10.96.0.10], clusterDomain: cluster.local, resolvConf: "",
  evictionHard: {memory.available: "0%", nodefs.available: "0%", nodefs.inodesFree: "0%", imagefs.available: "0%"}, imageGCHighThresholdPercent: 100,
- makeIPTablesUtilChains: false, oomScoreAdj: 0, nodeStatusUpdateFrequency: 4s, volumeStatsAggPeriod: 10s, syncFrequency: 5s}
+ podLogsDir: $run/logs$n, makeIPTablesUtilChains: false, oomScoreAdj: 0, nodeStatusUpdateFrequency: 4s, volumeStatsAggPeriod: 10s, syncFrequency: 5s}
 Y
   part "containerd$n" containerd -c "$conf/containerd$n.toml"
   until_so 20 ctr "$n" version
@@ -180,9 +180,9 @@ up() {
   kubernetes cluster.local in-addr.arpa {
     kubeconfig $conf/admin.kubeconfig
     pods insecure
-    ttl 5
+    ttl ${DNS_SECONDS:-5}
   }
-  cache 5
+  cache ${DNS_SECONDS:-5}
 }
 Y
   part coredns "$home/bin/coredns" -conf "$conf/Corefile"

@@ -21,8 +21,13 @@ pub(crate) struct Machines;
 
 impl Machines {
     pub(crate) fn start() -> Machines {
-        let machines = Machines;
-        machines.run(&["up", "3"]);
+        Machines::with_dns_seconds(5)
+    }
+
+    pub(crate) fn with_dns_seconds(seconds: u32) -> Machines {
+        let (machines, mut up) = (Machines, Command::new(script()));
+        up.args(["up", "3"]).env("DNS_SECONDS", seconds.to_string());
+        runtimes::run(up, b"");
         machines
     }
 

@@ -6,12 +6,13 @@ mod scaling;
 mod steps;
 
 use std::io::Write as _;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use machines::{Machines, WAIT, script};
 use tests::history::{self, Event};
 use tests::load::{self, Load};
-use tests::process::{root, runtimes};
+use tests::process::{root, runtimes, weir_binary};
 
 pub(crate) const BOOTSTRAP: &str =
     "weir-broker-100.weir-nodes:9092,weir-broker-101.weir-nodes:9092,weir-broker-102.weir-nodes:9092";
@@ -29,8 +30,8 @@ const STEPS: &[(&str, Step)] = &[
     ("a roll back with Helm 3", steps::roll_back),
     ("a release that does not start", steps::bad_release),
     ("five brokers instead of three", steps::more_brokers),
+    ("three brokers, which are too few for a topic", steps::too_few_brokers),
     ("three brokers again", steps::fewer_brokers),
-    ("two brokers, which are too few", steps::too_few_brokers),
     ("a reboot through the API of MSK", steps::reboot),
     ("a machine is drained", steps::drained_machine),
     ("a machine loses its power", steps::power_loss),
@@ -59,7 +60,45 @@ fn a_release_survives_upgrades_and_disruptions_on_kubernetes() {
     steps::small_release(&machines);
     steps::storage_policy(&machines);
     check(&machines, &mut load);
-    steps::secured_release();
+}
+
+#[test]
+#[ignore = "`make k8s SCENARIO=from_git`"]
+fn a_release_from_git_grows_and_shrinks_on_kubernetes() {
+    run_script(&Machines::with_dns_seconds(30), "git.sh", &[]);
+}
+
+#[test]
+#[ignore = "`make k8s SCENARIO=secured`"]
+fn a_release_is_secured_on_kubernetes() {
+    run_script(&Machines::start(), "secured.sh", &[]);
+}
+
+#[test]
+#[ignore = "`make k8s SCENARIO=recovers`"]
+fn a_release_recovers_from_disasters_on_kubernetes() {
+    run_script(&Machines::start(), "recovery.sh", &[]);
+}
+
+#[test]
+#[ignore = "`make k8s SCENARIO=previous`"]
+fn a_release_of_the_previous_chart_upgrades_and_rolls_back_on_kubernetes() {
+    let old = package(
+        &std::env::var("RELEASED_WEIR").expect("RELEASED_WEIR names the binary of 0.3.0"),
+        "target/package-0.3",
+    );
+    for tool in ["helm", "argo"] {
+        let machines = Machines::start();
+        machines.run(&["image", &old, "old"]);
+        run_script(&machines, "released.sh", &[tool]);
+    }
+}
+
+/// A scenario in Bash, which prints its steps.
+fn run_script(machines: &Machines, name: &str, args: &[&str]) {
+    machines.run(&["image", &image(), "one"]);
+    let status = Command::new(root().join("tests/k8s").join(name)).args(args).status().unwrap();
+    assert!(status.success(), "{name} {args:?}");
 }
 
 #[test]
@@ -124,12 +163,13 @@ fn check(machines: &Machines, load: &mut Load) {
 
 /// The archive in `K8S_IMAGE`, or the image of `make package` for the binary that was built last.
 fn image() -> String {
-    if let Ok(archive) = std::env::var("K8S_IMAGE") {
-        return archive;
-    }
-    let out = root().join("target/package");
-    let mut package = std::process::Command::new(root().join("tools/package/package.sh"));
-    package.arg(&out);
+    std::env::var("K8S_IMAGE").unwrap_or_else(|_| package(weir_binary().to_str().unwrap(), "target/package"))
+}
+
+/// Returns the archive of the image.
+fn package(binary: &str, dir: &str) -> String {
+    let mut package = Command::new(root().join("tools/package/package.sh"));
+    package.arg(root().join(dir)).env("WEIR_BINARY", binary);
     let output = runtimes::run(package, b"");
     output.lines().find(|file| file.ends_with(".oci.tar")).unwrap().to_owned()
 }

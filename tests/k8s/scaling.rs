@@ -28,7 +28,7 @@ fn status(machines: &Machines) -> Value {
     serde_json::from_str(&text).unwrap_or_default()
 }
 
-/// Waits for a state of the brokers. A failure shows the reasons of the balancer and the autoscaler.
+/// Waits for a state of the brokers. A failure shows the reasons of the balancer and the reconciler.
 fn await_brokers(machines: &Machines, what: &str, mut is_reached: impl FnMut(&[Value]) -> bool) {
     let result = WAIT.try_until(|| {
         let text = machines.try_run(&["weir", "broker", "list", "-o", "json"])?;
@@ -38,7 +38,7 @@ fn await_brokers(machines: &Machines, what: &str, mut is_reached: impl FnMut(&[V
         panic!(
             "{what}: {state}\n{}\n{}",
             status(machines),
-            machines.kubectl(&["logs", "deployment/weir-autoscaler"])
+            machines.kubectl(&["logs", "deployment/weir-reconciler"])
         );
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use tests::process::{root, runtimes};
+use tests::process::root;
 
 use super::image;
 use super::machines::{Machines, WAIT};
@@ -31,12 +31,12 @@ pub(crate) fn upgrade_to(machines: &Machines, values: &[&str]) {
     output.unwrap_or_else(|why| panic!("{values:?}: {why}"));
 }
 
-/// The pods of the release by name, with an id that distinguishes a pod from its successor.
+/// The pods of the nodes by name, with an id that distinguishes a pod from its successor.
 fn pods(machines: &Machines) -> BTreeMap<String, String> {
     let pods = machines
         .objects("pods")
         .into_iter()
-        .filter(|pod| pod["metadata"]["labels"]["weir/settings"].is_null());
+        .filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] == "StatefulSet");
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     pods.map(|pod| (text(&pod["metadata"]["name"]), text(&pod["metadata"]["uid"]))).collect()
 }
@@ -91,7 +91,8 @@ pub(crate) fn bad_release(machines: &Machines) {
     bad("0").unwrap();
     let waiting = || {
         let text = machines.kubectl(&["get", "pods", "--no-headers"]);
-        text.lines().filter(|line| line.contains("ImagePull") || line.contains("ErrImage")).count()
+        let nodes = text.lines().filter(|line| !line.starts_with("weir-reconciler"));
+        nodes.filter(|line| line.contains("ImagePull") || line.contains("ErrImage")).count()
     };
     WAIT.until("a broker and a controller do not start", || waiting() == 2);
     std::thread::sleep(std::time::Duration::from_secs(10));
@@ -124,22 +125,17 @@ pub(crate) fn fewer_brokers(machines: &Machines) {
     assert_eq!(ids, [100, 101, 102]);
 }
 
-/// Three replicas do not fit on two brokers: the upgrade is refused, says why, and has changed nothing.
+/// Four replicas do not fit on three brokers: the upgrade fails, the reconciler says why, and all brokers stay.
 pub(crate) fn too_few_brokers(machines: &Machines) {
     let before = pods(machines);
-    let refused = helm(
-        machines,
-        "helm4",
-        &["upgrade", "weir", "--timeout", "60s"],
-        &["image.tag=one", "broker.replicas=2"],
-    );
+    machines.weir(&["topic", "create", "wide", "--partitions", "5", "--replication-factor", "4"]);
+    let refused =
+        helm(machines, "helm4", &["upgrade", "weir", "--wait", "--timeout", "40s"], &["image.tag=one"]);
     refused.expect_err("it cannot be");
-    let why = machines.kubectl(&["logs", "job/weir-drain"]);
-    assert!(why.contains("broker 102 cannot be drained") && why.contains("3 replica(s)"), "{why}");
-    machines.kubectl(&["delete", "job", "weir-drain"]);
-    let mut after = pods(machines);
-    after.retain(|name, _| !name.starts_with("weir-drain"));
-    assert_eq!(before, after);
+    let why = machines.kubectl(&["logs", "deployment/weir-reconciler"]);
+    assert!(why.contains("cannot be drained") && why.contains("4 replica(s)"), "{why}");
+    assert_eq!(before, pods(machines));
+    machines.weir(&["topic", "delete", "wide"]);
 }
 
 /// While a broker is away, no other may go.
@@ -352,10 +348,4 @@ pub(crate) fn storage_policy(machines: &Machines) {
     call("PutScalingPolicy", policy);
     WAIT.until("the volume has the maximum size of the policy", || (3.0..4.0).contains(&size()));
     machines.run(&["helm4", "uninstall", "scaled", "--wait"]);
-}
-
-/// A release that gets a certificate, authentication and permissions. The script prints each step.
-pub(crate) fn secured_release() {
-    let steps = runtimes::run(std::process::Command::new(root().join("tests/k8s/secured.sh")), b"");
-    super::say(steps.trim_end());
 }

@@ -4,3 +4,5 @@ controller: {volume: {size: 512Mi}, resources: {requests: {cpu: 10m, memory: 32M
 monitoring: {serviceMonitor: true, alerts: true, dashboards: true}
 broker: {volume: {size: 1Gi, autoscaling: {maxSize: 40Gi}}, resources: {requests: {cpu: 10m, memory: 32Mi}}}
 aws: {enabled: true}
+# The DNS of the test caches for 5 seconds.
+minReadySeconds: 10
