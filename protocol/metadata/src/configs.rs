@@ -200,16 +200,15 @@ impl Configs {
                 _ => {}
             }
         }
-        let mut values = self.resources.get(resource).cloned().unwrap_or_default();
+        // A second reference would make each record copy all values of the resource.
+        let mut values = self.resources.remove(resource).unwrap_or_default();
         self.via_count -= usize::from(sets_via(&values));
         match value {
             Some(value) => Arc::make_mut(&mut values).insert(name.detached(), value.detached()),
             None => Arc::make_mut(&mut values).remove(name.as_str()),
         };
         self.via_count += usize::from(sets_via(&values));
-        if values.is_empty() {
-            self.resources.remove(resource);
-        } else {
+        if !values.is_empty() {
             self.resources.insert(resource.clone(), values);
         }
     }
@@ -265,6 +264,15 @@ mod tests {
         assert_eq!(seen(1, 5), Some(("2".into(), Source::Broker)));
         assert_eq!(seen(1, 6), Some(("3".into(), Source::ClusterDefault)));
         assert_eq!(seen(3, 5), None);
+    }
+
+    #[test]
+    fn a_record_does_not_copy_the_other_values_of_its_resource() {
+        let topic = ConfigResource::topic("t");
+        let mut configs = configs(&[(topic.clone(), "a", "1")]);
+        let before = Arc::as_ptr(configs.values(&topic).unwrap());
+        configs.set(&topic, &Str::from("b"), Some(&Str::from("2")));
+        assert_eq!(Arc::as_ptr(configs.values(&topic).unwrap()), before);
     }
 
     #[test]

@@ -266,6 +266,7 @@ fn an_export_of_kafka_gives_weir_the_same_objects() {
 
 #[test]
 #[ignore = "`make speed-limits` runs it"]
+#[allow(clippy::print_stdout)] // `--nocapture` shows the times.
 fn ten_thousand_topics_need_few_requests() {
     let (node, rig) = start(&[]);
     let topics =

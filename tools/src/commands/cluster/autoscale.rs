@@ -200,7 +200,7 @@ fn decide(pods: Pods<'_>, state: &ClusterState) -> Step {
         _ if !pods.is_settled && (pods.present <= pods.max || leaving.clone().all(|id| state.is_up(id))) => {
             Step::Wait("no broker is removed during a rollout or a maintenance")
         }
-        Some(_) if leaving.clone().all(is_empty) => Step::Remove(first),
+        Some(_) if (first..=*leaving.end()).all(is_empty) => Step::Remove(first),
         None if state
             .partitions
             .iter()
