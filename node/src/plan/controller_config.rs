@@ -41,7 +41,7 @@ pub(super) fn controller_config(
     map: &SecurityProtocols,
     quorum: &Quorum,
 ) -> Result<ControllerConfig, NodeError> {
-    // Nodes connect to the first of `controller.listener.names`, whatever the order of `listeners`.
+    // Nodes connect to the first of `controller.listener.names`. The order of `listeners` has no effect.
     let own: Vec<&Endpoint> =
         names.iter().filter_map(|name| listeners.iter().find(|it| it.name == *name)).collect();
     let mut listen = Vec::new();
