@@ -40,6 +40,9 @@ use self::session::{name_of, session_request};
 use super::relay;
 use crate::broker::Broker;
 
+/// Two fetches of metadata take up to a second.
+const METADATA_WAIT: Duration = Duration::from_secs(2);
+
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> Reply<FetchResponse> {
     let follower = match cx.version {
         15.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
@@ -109,6 +112,8 @@ struct Fetch {
     is_relayed: bool,
     /// When this request stops waiting for leaders. The first call to one sets it.
     relay_deadline: OnceLock<Instant>,
+    /// Whether the metadata became current during this request. Only a read beyond the end of a log waits for that.
+    has_current_metadata: OnceLock<bool>,
     /// The rack of a consumer that should read from a nearby replica.
     rack: Option<Str>,
     /// The request has a negative `max_bytes`, so its reads fail.
@@ -204,6 +209,7 @@ impl Fetch {
         let fetch = Fetch {
             is_relayed: relay::is_relayed(&broker, &cx),
             relay_deadline: OnceLock::new(),
+            has_current_metadata: OnceLock::new(),
             broker,
             cx,
             image,
@@ -323,7 +329,15 @@ impl Fetch {
         if let Some((redirect, offsets)) = self.redirect(partition, requested) {
             return Ok((redirect, Availability::of(&Fetched::nothing(offsets))));
         }
-        match partition.read(request).await {
+        let mut read = partition.read(request).await;
+        if matches!(read, Err(ReadError::OutOfRange))
+            && request.offset > partition.offsets().log_end
+            && partition.has_other_replicas()
+            && !self.broker.config.broken.follower_decides_truncation
+        {
+            read = Box::pin(self.read_if_still_leader(partition, request)).await;
+        }
+        match read {
             Ok(fetched) => {
                 let availability = Availability::of(&fetched);
                 Ok((partition_response(requested.partition, fetched, isolation), availability))
@@ -332,6 +346,24 @@ impl Fetch {
                 Box::pin(self.read_at_leader(partition, &request)).await
             }
             Err(error) => Err(read_failed(&self.broker, partition, &request, &error)),
+        }
+    }
+
+    /// A replaced leader lacks the newest offsets. If it called them out of range, the consumer would reset its
+    /// position, and read the whole log again or skip records.
+    async fn read_if_still_leader(
+        &self,
+        partition: &Arc<Partition>,
+        request: ReadRequest,
+    ) -> Result<Fetched, ReadError> {
+        if self.has_current_metadata.get().is_none() {
+            let clock = self.broker.host.clock();
+            let waited = clock.timeout(METADATA_WAIT, self.broker.metadata.become_current(clock)).await;
+            self.has_current_metadata.get_or_init(|| waited.is_ok());
+        }
+        match self.has_current_metadata.get() {
+            Some(true) => partition.read(request).await,
+            _ => Err(LeaderError::NotLeader.into()),
         }
     }
 

@@ -11,6 +11,7 @@ use protocol::messages::{CreateAclsRequest, DeleteTopicsRequest, ListGroupsReque
 use tests::sim::chaos::transactions::STATE_TOPIC;
 use tests::sim::client::Client;
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
+use tests::sim::tiered::requests::{self, Read};
 use tests::sim::transactions::consumer;
 use tests::sim::transactions::producer::{GroupMetadata, Library, Producer, Writes};
 use tests::sim::{Broken, Cluster, Layout, committer, security};
@@ -358,6 +359,26 @@ fn sim_replaced_coordinator_does_not_report_old_offsets() {
             );
         });
     }
+}
+
+#[test]
+fn sim_replaced_leader_does_not_make_a_consumer_reset_its_position() {
+    simulate(Layout::default(), |case| async move {
+        let (cluster, client) = (&case.cluster, &case.admin.client);
+        case.place("a", &[12, 11, 13]).await;
+        let (former, topic_id) = client.leader("a", 0).await.unwrap();
+        let error_at = async |offset| requests::fetch(&former, Read::at(topic_id, 0, offset)).await.err();
+        assert_eq!(error_at(2).await, Some(ErrorCode::OffsetOutOfRange));
+        for other in [1, 11, 13] {
+            cluster.world.partition(cluster.machine(12), cluster.machine(other));
+        }
+        let others = cluster.addresses().into_iter().filter(|(id, _)| *id != 12).collect();
+        let others = Client::new(cluster.world.host(), others);
+        while !matches!(others.produce("a", 0, "new").await, Some((ErrorCode::None, 1..))) {
+            case.sleep(1).await;
+        }
+        assert!(error_at(2).await.is_some_and(|code| code.is_retriable()));
+    });
 }
 
 #[test]

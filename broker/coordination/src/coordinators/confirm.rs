@@ -6,8 +6,6 @@
 //! ```
 //! The first proof that arrives counts. So neither a follower that hangs nor a lost quorum blocks reads.
 
-use std::time::Duration;
-
 use futures_util::future::try_join_all;
 use protocol::ErrorCode;
 use protocol::messages::OffsetForLeaderEpochRequest;
@@ -15,8 +13,6 @@ use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartiti
 use replica::replication::peers::Peers;
 
 use super::runtime::{CoordinatorContext, Kind, Shard};
-
-const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn confirm<K: Kind>(
     context: &CoordinatorContext<K>,
@@ -30,7 +26,7 @@ pub(super) async fn confirm<K: Kind>(
     tokio::select! {
         biased;
         Some(()) = ask_followers(shard, peers) => Ok(()),
-        () = wait_for_current_metadata(context) => {
+        () = context.metadata.become_current(context.host.clock()) => {
             if shard.queue.is_closed() { Err(ErrorCode::NotCoordinator) } else { Ok(()) }
         }
     }
@@ -59,14 +55,4 @@ async fn ask_followers<K: Kind>(shard: &Shard<K>, peers: &Peers) -> Option<()> {
         if code == Some(ErrorCode::UnknownLeaderEpoch.code()) { Ok(()) } else { Err(()) }
     };
     try_join_all(followers.into_iter().map(ask)).await.ok().map(drop)
-}
-
-/// Waits for two metadata fetches, because the first may have begun before this call.
-async fn wait_for_current_metadata<K>(context: &CoordinatorContext<K>) {
-    for _ in 0..2 {
-        let before_ms = context.metadata.confirmed_ms();
-        while context.metadata.confirmed_ms() == before_ms {
-            context.host.clock().sleep(METADATA_CHECK_INTERVAL).await;
-        }
-    }
 }

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
@@ -96,6 +97,18 @@ impl MetadataCache {
     /// does not know who leads its partitions since then.
     pub fn confirmed_ms(&self) -> i64 {
         self.confirmed_ms.load(Ordering::Acquire)
+    }
+
+    /// Waits until the applied image has all changes that were made before this call. Cancellation is safe.
+    pub async fn become_current(&self, clock: &Clock) {
+        const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+        // The first fetch of metadata may have begun before this call.
+        for _ in 0..2 {
+            let before_ms = self.confirmed_ms();
+            while self.confirmed_ms() == before_ms {
+                clock.sleep(CHECK_INTERVAL).await;
+            }
+        }
     }
 
     pub fn confirm(&self, time_ms: i64) {
