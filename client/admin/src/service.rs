@@ -71,6 +71,8 @@ pub struct RegistryPort {
 const VALIDATED: [&str; 5] =
     [CreateKey::NAME, DeleteKey::NAME, StoreRevision::NAME, DeleteConfiguration::NAME, ChangeClaims::NAME];
 
+const REPEAT_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// Only these calls are repeated after a lost response.
 const READS: &[&str] = &[
     ListKeys::NAME,
@@ -108,7 +110,18 @@ pub async fn send<C: Call<Refusal = Refusal>>(client: &Client, call: &C) -> Resu
         // An earlier release refuses an unknown call, but would ignore an unknown field and make the change.
         request.service_call = [&br#"{"Validate":"#[..], &request.service_call, b"}"].concat().into();
     }
-    reply_in(call, &client.cluster.call_any(&request, READS.contains(&C::NAME)).await?)
+    let is_read = READS.contains(&C::NAME);
+    let clock = client.host.clock();
+    let deadline = clock.now() + client.timeout;
+    loop {
+        match reply_in(call, &client.cluster.call_any(&request, is_read).await?) {
+            // The broker may still be applying many changes, such as those of an earlier `weir apply`.
+            Err(error) if is_read && error.kind() == ErrorKind::Unavailable && clock.now() < deadline => {
+                clock.sleep(REPEAT_PAUSE).await;
+            }
+            reply => return reply,
+        }
+    }
 }
 
 /// For a caller that selects the broker. [`reply_in`] reads the response.

@@ -119,7 +119,10 @@ impl Store {
         };
         let result = clock.timeout(CATCH_UP_WAIT, Box::pin(work)).await.ok().and_then(Result::ok);
         result.ok_or_else(|| {
-            Kind::Unavailable.error("This node cannot reach a controller, or that runs an earlier release")
+            Kind::Unavailable.error(
+                "This node cannot reach a controller, or that runs an earlier release, or this node is still \
+                 applying changes",
+            )
         })
     }
 

@@ -5,10 +5,12 @@
 //! | `model` | what was sent and acknowledged, and the rules for comparing that with a replica |
 //! | `writers` | producers of repeated keys, tombstones, late records and transactions |
 //! | `administrator` | the operations on a topic |
+//! | `declarer` | the claim of `weir apply` on a topic |
 //! | `audit` | reads every replica, and compares it with the model |
 
 mod administrator;
 mod audit;
+mod declarer;
 mod model;
 mod writers;
 
@@ -38,6 +40,8 @@ pub struct Mix {
     late_percent: u64,
     transactional_writers: usize,
     pub(crate) is_tiered: bool,
+    /// It needs brokers that serve the calls of services.
+    pub(crate) has_claims: bool,
 }
 
 impl Mix {
@@ -48,6 +52,7 @@ impl Mix {
             late_percent: random.one_of(&[0, 40, 40, 90]),
             transactional_writers: random.one_of(&[0, 1, 4]),
             is_tiered,
+            has_claims: false,
         }
     }
 }
@@ -69,6 +74,7 @@ pub struct Topic {
 impl Topic {
     pub fn new(name: &'static str, mix: &Mix, endpoints: Endpoints, client: &Client) -> Topic {
         let events = Operation::ALL.map(Operation::event).into_iter().chain(writers::EVENTS);
+        let events = events.chain([declarer::EVENT]);
         let happened = Arc::new(Mutex::new(events.map(|event| (event, 0)).collect()));
         Topic {
             name,
@@ -90,6 +96,9 @@ impl Topic {
         ];
         for number in 0..self.mix.transactional_writers {
             tasks.push(host.spawn("writer", self.connect().write_transactions(number)));
+        }
+        if self.mix.has_claims {
+            tasks.push(host.spawn("declarer", self.connect().declare()));
         }
         tasks
     }

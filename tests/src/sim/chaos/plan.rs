@@ -48,7 +48,8 @@ impl Plan {
             faults::usual_weights().into_iter().map(|weight| weight.max(1) * factor() as u64).collect();
         let node_operations = NodeOperation::ALL.into_iter().flat_map(|one| vec![one; factor()]).collect();
         let is_tiered = random.once_in(4);
-        let mix = Mix::draw(random, is_tiered);
+        let mut mix = Mix::draw(random, is_tiered);
+        mix.has_claims = seed % 9 == 1;
         let protocols = random.one_of(&[&PROTOCOLS[..1], &PROTOCOLS[1..], PROTOCOLS]);
         Plan {
             layout: draw_layout(random, mix.is_tiered, seed % 3 == 1),

@@ -45,7 +45,7 @@ impl Topic {
                 format!("{fault}, in partition {} led by {}", partition.partition_index, partition.leader_id)
             })?;
         }
-        Ok(())
+        if self.mix.has_claims { self.audit_claim().await } else { Ok(()) }
     }
 
     async fn audit_partition(&self, id: Uuid, partition: &MetadataResponsePartition) -> Result<(), String> {

@@ -34,6 +34,9 @@ pub(super) struct TopicModel {
     pub(super) doubtful_starts: BTreeMap<i32, i64>,
     /// The values of transactions whose commit was requested. They are sent by the name of the topic.
     pub(super) committable: BTreeSet<String>,
+    /// The number of the newest claim that was acknowledged.
+    pub(super) claim_number: u64,
+    pub(super) claim_fault: Option<String>,
     partitions: BTreeMap<(Uuid, i32), PartitionModel>,
 }
 
