@@ -26,7 +26,7 @@ use metadata::Record;
 use protocol::ids::METADATA_TOPIC;
 use protocol::properties;
 use protocol::{ClusterId, Uuid};
-use storage::{LogDirError, MetaProperties};
+use storage::{COPY_FROM_KAFKA, LogDirError, MetaProperties};
 
 use crate::kv::{self, Kv, KvKind};
 use crate::raft::batches;
@@ -34,8 +34,6 @@ use crate::raft::types::{Membership, RaftId, Voter};
 
 /// The format version of meta.properties.
 const VERSION: &str = "1";
-/// The version that a broker sets in a directory with tiered partitions. The content is the same.
-const TIERED_VERSION: &str = "2";
 pub(crate) const STARTED: &str = "controller.started";
 /// The same file name as in Kafka.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
@@ -56,11 +54,8 @@ pub enum Error {
          and meta.properties of any other node contains cluster.id"
     )]
     Property { path: PathBuf, name: &'static str },
-    #[error(
-        "{path} has version {found}, but this release supports only versions {VERSION} and {TIERED_VERSION}; start \
-         this node with the newer release that wrote it"
-    )]
-    Version { path: PathBuf, found: String },
+    #[error(transparent)]
+    Version(LogDirError),
     #[error(
         "{0} is not formatted and this node is not the only voter; set cluster.id or run `weir storage format`"
     )]
@@ -84,7 +79,7 @@ pub enum Error {
          `weir storage rebuild-metadata` if there is none"
     )]
     StoreDamaged { path: PathBuf, source: io::Error },
-    #[error("{0} contains the metadata log of a Kafka controller, which Weir cannot import yet")]
+    #[error("{0} contains the metadata log of Apache Kafka; {COPY_FROM_KAFKA}")]
     KafkaLog(PathBuf),
 }
 
@@ -126,6 +121,28 @@ pub fn store_dir(metadata_dir: &Path) -> PathBuf {
     log_dir(metadata_dir).join("weir")
 }
 
+/// Fails if Apache Kafka has written this directory. It changes nothing.
+pub fn refuse_kafka_data(fs: &Fs, metadata_dir: &Path, kind: KvKind) -> Result<(), Error> {
+    if let Err(error) = MetaProperties::read(fs, metadata_dir)
+        && matches!(&error, LogDirError::Version { found, .. } if found == "0")
+        && !kv::is_made(fs, &store_dir(metadata_dir), kind)
+    {
+        return Err(Error::Version(error));
+    }
+    let dir = log_dir(metadata_dir);
+    let is_log =
+        |name: &String| (name.ends_with(".log") || name.ends_with(".checkpoint")) && name != FIRST_CHECKPOINT;
+    let has_log = match fs.list(&dir) {
+        Ok(names) => names.iter().any(is_log),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(source) => return Err(Error::Io { path: dir, source }),
+    };
+    if has_log && !kv::is_made(fs, &store_dir(metadata_dir), kind) {
+        return Err(Error::KafkaLog(dir));
+    }
+    Ok(())
+}
+
 /// Opens the directory, and formats it if that is allowed. Runs inside a disk job.
 pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
     let dir = log_dir(&wanted.metadata_dir);
@@ -146,13 +163,7 @@ pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
         locks.push(lock(&wanted.metadata_dir)?);
     }
     let is_made = kv::is_made(fs, &store, wanted.kv);
-    if !is_made {
-        let names = fs.list(&dir).map_err(io(&dir))?;
-        let is_log = |name: &&String| name.ends_with(".log") || name.ends_with(".checkpoint");
-        if names.iter().filter(is_log).any(|name| *name != FIRST_CHECKPOINT) {
-            return Err(Error::KafkaLog(dir));
-        }
-    }
+    refuse_kafka_data(fs, &wanted.metadata_dir, wanted.kv)?;
     MetaProperties::repair(fs, &wanted.metadata_dir, wanted.node_id);
     if is_made {
         MetaProperties::restore(fs, &wanted.metadata_dir, wanted.node_id);
@@ -279,7 +290,7 @@ pub(crate) fn identity(fs: &Fs, wanted: &Wanted, has_store: bool) -> Result<(Clu
             Ok(Some(found)) => found,
             Ok(None) => return Err(Error::Property { path, name: "version" }),
             Err(LogDirError::Damaged { name, .. }) => return Err(Error::Property { path, name }),
-            Err(LogDirError::Version { found, .. }) => return Err(Error::Version { path, found }),
+            Err(error @ LogDirError::Version { .. }) => return Err(Error::Version(error)),
             Err(error) => return Err(io(io::Error::other(error))),
         };
     let cluster_id = ClusterId::from(cluster_id.as_str());

@@ -44,7 +44,9 @@ pub use log::{
     LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder,
     RemotePart, Retention, Slice, first_record,
 };
-pub use log_dirs::{CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary};
+pub use log_dirs::{
+    COPY_FROM_KAFKA, CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary,
+};
 pub use meta_properties::MetaProperties;
 pub use move_mark::MoveMark;
 pub use producer_state::{Marker, OpenTransaction, Producer, ProducerBatch, ProducerError, ProducerState};

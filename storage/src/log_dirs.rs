@@ -68,8 +68,20 @@ pub enum LogDirError {
         file.display()
     )]
     Damaged { file: PathBuf, name: &'static str },
-    #[error("{} has version {found}, but this release supports only versions 1 and 2: start the newer release that wrote it", file.display())]
+    #[error("{} has version {found}, {}", file.display(), advice_for_version(found))]
     Version { file: PathBuf, found: String },
+}
+
+/// The advice for a directory with the data of Apache Kafka.
+pub const COPY_FROM_KAFKA: &str =
+    "start Weir with empty directories, and copy the cluster with `weir mirror`";
+
+fn advice_for_version(version: &str) -> String {
+    match version {
+        "0" => format!("so Apache Kafka with ZooKeeper has written it; {COPY_FROM_KAFKA}"),
+        _ => "but this release supports only versions 1 and 2: start the newer release that wrote it"
+            .to_owned(),
+    }
 }
 
 impl LogDirError {

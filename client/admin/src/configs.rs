@@ -43,6 +43,8 @@ pub const MIRROR: i8 = metadata::ResourceType::MIRROR.0;
 pub enum EntityKind {
     Topic,
     Broker,
+    /// The log levels of a broker.
+    BrokerLogger,
     Group,
     ClientMetrics,
     Mirror,
@@ -65,7 +67,7 @@ impl Entity {
 
     /// The broker to query, or None for any. Only a broker itself can report its static configuration.
     fn broker(&self) -> Result<Option<i32>, AdminError> {
-        if self.kind != EntityKind::Broker || self.is_all_brokers() {
+        if ![EntityKind::Broker, EntityKind::BrokerLogger].contains(&self.kind) || self.is_all_brokers() {
             return Ok(None);
         }
         let id = self.name.parse().map_err(|_| {
@@ -87,6 +89,7 @@ pub fn type_of(kind: EntityKind) -> i8 {
     match kind {
         EntityKind::Topic => 2,
         EntityKind::Broker => 4,
+        EntityKind::BrokerLogger => 8,
         EntityKind::ClientMetrics => 16,
         EntityKind::Group => 32,
         EntityKind::Mirror => MIRROR,
@@ -97,6 +100,7 @@ pub fn word(kind: EntityKind) -> &'static str {
     match kind {
         EntityKind::Topic => "topic",
         EntityKind::Broker => "broker",
+        EntityKind::BrokerLogger => "broker-logger",
         EntityKind::ClientMetrics => "client-metrics",
         EntityKind::Group => "group",
         EntityKind::Mirror => "mirror",
@@ -223,6 +227,7 @@ pub async fn every_entity(
             brokers.push(ALL_BROKERS.to_owned());
             brokers.into_iter().collect()
         }
+        EntityKind::BrokerLogger => brokers.into_iter().collect(),
         EntityKind::Group | EntityKind::ClientMetrics | EntityKind::Mirror => {
             let request =
                 ListConfigResourcesRequest { resource_types: vec![type_of(kind)], ..Default::default() };

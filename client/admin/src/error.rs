@@ -163,6 +163,9 @@ fn explain_call(kind: ErrorKind, error: &CallError) -> AdminError {
         CallError::Closed { peer, reason } => new(format!(
             "the connection to {peer} was closed ({reason}); check that security.protocol matches the listener"
         )),
+        CallError::NoVersion { peer, key: protocol::ApiKey::Metadata } => {
+            new(format!("{peer} is the listener of a controller; use the listener of a broker"))
+        }
         CallError::NoVersion { peer, key } => new(format!(
             "broker {peer} does not support {key}: it is too old or does not implement this request yet"
         )),

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::BrokerConfig;
+use controller::StartError;
 use host::Host;
 use protocol::config::SecurityProtocol;
 use replica::cluster::metadata_cache::MetadataCache;
@@ -28,6 +29,11 @@ impl Plan {
                 notes.push(format!("{path} does not exist yet: certificates and keys were not checked"));
             }
             _ => notes.extend(self.check_security(host)?),
+        }
+        if let Some(config) = &self.controller {
+            let (disk, dir, kind) = (host.disk(&config.metadata_dir), config.metadata_dir.clone(), config.kv);
+            let check = disk.run_slow(move |fs| controller::format::refuse_kafka_data(fs, &dir, kind));
+            check.await.map_err(StartError::from)?.map_err(StartError::from)?;
         }
         if let Some(config) = &self.broker {
             notes.extend(note_about_services(config));

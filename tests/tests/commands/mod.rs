@@ -12,6 +12,7 @@ mod failures;
 mod grammar;
 mod group;
 mod internal_topics;
+mod kafka_habits;
 mod profile;
 mod rebalance;
 mod records;

@@ -2,6 +2,7 @@
 
 mod few_permissions;
 mod requests;
+mod rotation;
 mod weak_certificates;
 
 use std::io::Write as _;

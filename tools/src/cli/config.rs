@@ -21,6 +21,9 @@ pub enum EntityArg {
     /// A broker id, or `default` for the cluster-wide defaults
     #[value(alias = "brokers")]
     Broker,
+    /// A broker id; its log levels last until it restarts
+    #[value(alias = "broker-loggers")]
+    BrokerLogger,
     #[value(alias = "groups")]
     Group,
     ClientMetrics,
@@ -33,6 +36,7 @@ impl From<EntityArg> for EntityKind {
         match arg {
             EntityArg::Topic => EntityKind::Topic,
             EntityArg::Broker => EntityKind::Broker,
+            EntityArg::BrokerLogger => EntityKind::BrokerLogger,
             EntityArg::Group => EntityKind::Group,
             EntityArg::ClientMetrics => EntityKind::ClientMetrics,
             EntityArg::Mirror => EntityKind::Mirror,

@@ -168,6 +168,11 @@ fn in_regular_order(root: &Command, mut rest: VecDeque<OsString>) -> Result<Vec<
     if path == ["function", "run"] {
         rename_output(&mut rest);
     }
+    if matches!(path[..], ["topic", ..] | ["produce" | "consume"])
+        && command.get_arguments().all(|it| it.get_long() != Some("topic"))
+    {
+        drop_topic_option(&mut rest);
+    }
     if let Some((noun, verbs)) = path.split_first() {
         words.push(noun.into());
         words.extend(globals.into_iter().chain(verbs.iter().map(OsString::from)).chain(switches));
@@ -192,6 +197,16 @@ fn check_verb(noun: &str, word: &str) -> Result<(), clap::Error> {
             Err(clap::Error::raw(ErrorKind::InvalidSubcommand, message))
         }
         None => Ok(()),
+    }
+}
+
+/// Kafka's tools name the topic with `--topic`, where these commands have an argument.
+fn drop_topic_option(options: &mut VecDeque<OsString>) {
+    options.retain(|word| word != "--topic");
+    for word in options {
+        if let Some(name) = word.to_str().and_then(|word| word.strip_prefix("--topic=")) {
+            *word = name.into();
+        }
     }
 }
 

@@ -60,16 +60,19 @@ async fn show(visit: Visit) -> Outcome {
     let has_racks = brokers.iter().flatten().any(|(_, broker)| broker.rack.is_some());
     let brokers =
         brokers.map(|all| format!("{} of {}", all.values().filter(|b| !b.is_fenced).count(), all.len()));
-    let total = |measure| history.latest(measure).values().fold(0.0, |sum, value| sum + value);
+    let total = |measure, unit: Unit| {
+        let sum = unit.format(history.latest(measure).values().fold(0.0, |sum, value| sum + value));
+        if history.missing.is_empty() { sum } else { format!("at least {sum}") }
+    };
     let scope = if sees_cluster { "of the cluster" } else { "of what you may see" };
     let body = html! {
         div.stats {
             (widgets::stat("Health", findings::verdict(&found, is_complete), scope))
             (widgets::stat("Brokers", brokers.as_deref().unwrap_or("unknown"), "online"))
             @if sees_cluster {
-                (widgets::stat("Partitions", Unit::Records.format(total(Measure::Leaders)), "with a leader"))
-                (widgets::stat("Groups", Unit::Records.format(total(Measure::Groups)), "of all types"))
-                (widgets::stat("Records", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
+                (widgets::stat("Partitions", total(Measure::Leaders, Unit::Records), "with a leader"))
+                (widgets::stat("Groups", total(Measure::Groups, Unit::Records), "of all types"))
+                (widgets::stat("Records", total(Measure::RecordsIn, Unit::RecordsPerSecond), "produced"))
             }
             (tiles::of_deliveries(&visit, &deliveries.unwrap_or_default()))
             div.tiles id="summary" data-source=(visit.url(tiles::PATH)) data-keep {}

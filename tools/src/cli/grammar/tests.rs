@@ -163,6 +163,8 @@ fn other_spellings_mean_the_same_as_the_regular_ones() {
         ("topic delete t", "topic rm t --execute"),
         ("--dry-run topic delete t", "topic delete t --dry-run"),
         ("topic -b h:1 consume t -f beginning", "consume t --from earliest -b h:1"),
+        ("consume --topic t --topic=u", "consume t u"),
+        ("topic create --topic t --partitions 2", "topic create t -p 2"),
         ("topic produce t -k :", "produce t --key-separator :"),
         ("function run f --topic t --output json -- h", "function run f -t t --output-topic json -- h"),
     ] {
