@@ -60,10 +60,8 @@ impl Parcels {
     /// Cancellation and failures are safe: the sweep finds what remains.
     pub(super) async fn delete_obsolete(&self) {
         let keys = Vec::from(std::mem::take(&mut self.state.lock().obsolete));
-        if let Some(bucket) = &self.bucket
-            && let Err(error) = self.delete(bucket, &keys).await
-        {
-            logging::debug!(%error, "cannot delete replicated objects from the bucket");
+        if let Some(bucket) = &self.bucket {
+            drop(self.delete(bucket, &keys).await);
         }
     }
 
@@ -85,7 +83,10 @@ impl Parcels {
     async fn delete(&self, bucket: &Bucket, keys: &[String]) -> Result<(), StoreError> {
         for keys in keys.chunks(KEYS_PER_REQUEST_MAX) {
             self.metrics.deletes.inc();
-            bucket.delete(keys).await.inspect_err(|_| self.metrics.delete_errors.inc())?;
+            bucket.delete(keys).await.inspect_err(|error| {
+                self.metrics.delete_errors.inc();
+                logging::warn!(%error, "cannot delete replicated objects from the bucket; they cost storage until that works");
+            })?;
         }
         Ok(())
     }
