@@ -80,7 +80,8 @@ struct EntryState {
     queues: Queues,
     open: Option<Parcel>,
     closed: Vec<Parcel>,
-    policies: BTreeMap<ConnectionKey, Policy>,
+    /// By connection, and by whether the mode is `bucket`.
+    policies: BTreeMap<(ConnectionKey, bool), Policy>,
     /// The bytes that the bucket could keep from crossing zones.
     demand: RateMeter,
     uploads: Health,

@@ -82,8 +82,7 @@ impl Produce<'_> {
             } else {
                 Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0))
             };
-            let transport =
-                parcels.route(self.cx, self.image, (id, settings.via), batch.size_bytes(), timeout);
+            let transport = parcels.route(self.cx, self.image, (id, settings.via), batch, timeout);
             if matches!(transport, Transport::Bucket { .. }) || target.partition.role() != Role::Leader {
                 return Some(transport);
             }

@@ -1,4 +1,4 @@
-//! The mode `auto` for one connection: it uses the bucket only while it keeps most of its rate. This code has no I/O.
+//! Whether one connection uses the bucket: only while it keeps most of its rate and has no backlog. This code has no I/O.
 //!
 //! ```text
 //!   direct --the bucket pays--> bucket --the rate moves, or a comparison is due--> direct --the rate is no higher--> bucket
@@ -6,6 +6,9 @@
 //! A period ends with the arrival of a batch. The first period after a switch is shorter and is not compared, because
 //! the number of batches in flight changes in it. One comparison says little about an uneven producer, so a doubtful one
 //! is soon repeated, and the shortfalls add up until they exceed the producer's own noise.
+//!
+//! A backlog shows in the age of the batches, if they were younger on the network. The mode `bucket` begins in the bucket,
+//! and compares rates only while the batches are old, because a producer that replays records keeps their timestamps.
 
 use std::time::Duration;
 
@@ -57,6 +60,15 @@ impl RateMeter {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Arrival {
+    pub(super) bytes: usize,
+    /// An earlier batch of the connection still waits.
+    pub(super) has_queued: bool,
+    /// The first record is older than the bucket's longest delay.
+    pub(super) is_late: bool,
+}
+
 /// How the bytes of a period are spread over its slots.
 #[derive(Default)]
 struct Spread {
@@ -66,10 +78,12 @@ struct Spread {
     squares: f64,
     /// A batch has arrived in a later slot than its predecessor, which still waited.
     has_overlap: bool,
+    late_bytes: f64,
 }
 
 impl Spread {
-    fn add(&mut self, elapsed: Duration, bytes: f64, has_queued: bool) {
+    fn add(&mut self, elapsed: Duration, Arrival { bytes, has_queued, is_late }: Arrival) {
+        let bytes = bytes as f64;
         let slot = elapsed.as_millis() / SLOT.as_millis();
         if slot != self.slot {
             self.slot = slot;
@@ -79,6 +93,11 @@ impl Spread {
         self.squares += bytes * (2.0 * self.slot_bytes + bytes);
         self.slot_bytes += bytes;
         self.bytes += bytes;
+        self.late_bytes += if is_late { bytes } else { 0.0 };
+    }
+
+    fn is_late(&self) -> bool {
+        2.0 * self.late_bytes > self.bytes
     }
 
     /// An estimate of the relative variance of the period's rate.
@@ -113,6 +132,9 @@ pub(super) struct Policy {
     shortfall: Option<f64>,
     /// The producer has waited for each response in its last period in the bucket.
     is_synchronous: bool,
+    /// The batches were not late in the last period on the network, or at the beginning.
+    was_punctual: bool,
+    is_forced: bool,
     has_switched: bool,
     retry_wait: Duration,
 }
@@ -126,9 +148,17 @@ impl Policy {
             variance: None,
             shortfall: None,
             is_synchronous: false,
+            was_punctual: false,
+            is_forced: false,
             has_switched: false,
             retry_wait: RETRY_WAIT_MIN,
         }
+    }
+
+    /// For the mode `bucket`.
+    pub(super) fn forced(now: Instant, first: Arrival) -> Policy {
+        let phase = Phase::Bucket { direct_rate: 0.0, bucket_rate: None, since: now };
+        Policy { phase, was_punctual: !first.is_late, is_forced: true, ..Policy::new(now) }
     }
 
     pub(super) fn uses_bucket(&self) -> bool {
@@ -144,14 +174,7 @@ impl Policy {
     }
 
     /// Counts a batch. The bucket delays a batch by at most `delay_max`, and `pays` at the broker's current rate or not.
-    /// `has_queued`: an earlier batch of the connection still waits.
-    pub(super) fn observe(
-        &mut self,
-        now: Instant,
-        (bytes, has_queued): (usize, bool),
-        delay_max: Duration,
-        pays: bool,
-    ) {
+    pub(super) fn observe(&mut self, now: Instant, arrival: Arrival, delay_max: Duration, pays: bool) {
         let period = if self.has_switched { delay_max } else { PERIOD.max(2 * delay_max) };
         let elapsed = now.saturating_since(self.meter.since);
         if let Some(rate) = self.meter.end_period(now, period) {
@@ -162,12 +185,13 @@ impl Policy {
             } else if !self.has_switched {
                 let variance = spread.variance(elapsed);
                 self.variance = Some(self.variance.map_or(variance, |old| (2.0 * old + variance) / 3.0));
+                self.was_punctual = !spread.is_late();
             }
-            self.phase = self.next_phase(now, rate, pays);
+            self.phase = self.next_phase(now, (rate, spread.is_late()), pays || self.is_forced);
             self.has_switched = used_bucket != self.uses_bucket();
         }
-        self.meter.bytes += bytes;
-        self.spread.add(now.saturating_since(self.meter.since), bytes as f64, has_queued);
+        self.meter.bytes += arrival.bytes;
+        self.spread.add(now.saturating_since(self.meter.since), arrival);
     }
 
     fn deviation(&self) -> f64 {
@@ -189,11 +213,24 @@ impl Policy {
         shortfall > limit || bucket_rate < self.kept_min() * direct_rate
     }
 
-    fn next_phase(&mut self, now: Instant, rate: f64, pays: bool) -> Phase {
+    fn slowed(&mut self, now: Instant) -> Phase {
+        let until = now + self.retry_wait;
+        self.retry_wait = (2 * self.retry_wait).min(RETRY_WAIT_MAX);
+        Phase::Slowed { until }
+    }
+
+    fn next_phase(&mut self, now: Instant, (rate, is_late): (f64, bool), pays: bool) -> Phase {
         let kept_min = self.kept_min();
         let bucket = Phase::Bucket { direct_rate: rate, bucket_rate: None, since: now };
         let phase = self.phase;
         match phase {
+            Phase::Bucket { .. } if is_late && self.was_punctual => self.slowed(now),
+            Phase::Bucket { since, .. } if self.is_forced && !is_late => {
+                if now >= since + COMPARISON_INTERVAL {
+                    self.retry_wait = RETRY_WAIT_MIN;
+                }
+                phase
+            }
             Phase::Bucket { direct_rate, .. } if rate < FIRST_PERIOD_FACTOR * kept_min * direct_rate => {
                 Phase::Comparing { bucket_rate: rate }
             }
@@ -212,11 +249,7 @@ impl Policy {
                     Phase::Bucket { direct_rate, bucket_rate: Some(mean), since }
                 }
             }
-            Phase::Comparing { bucket_rate } if self.compare(bucket_rate, rate) => {
-                let until = now + self.retry_wait;
-                self.retry_wait = (2 * self.retry_wait).min(RETRY_WAIT_MAX);
-                Phase::Slowed { until }
-            }
+            Phase::Comparing { bucket_rate } if self.compare(bucket_rate, rate) => self.slowed(now),
             Phase::Comparing { .. } => {
                 self.retry_wait = RETRY_WAIT_MIN;
                 if pays { bucket } else { Phase::Waiting { until: now } }
@@ -239,7 +272,7 @@ mod tests {
             let now = Instant::from_start(Duration::from_millis(10 * tick));
             policy.observe(
                 now,
-                (bytes(tick / 100, policy.uses_bucket()), true),
+                Arrival { bytes: bytes(tick / 100, policy.uses_bucket()), has_queued: true, is_late: false },
                 Duration::from_millis(750),
                 pays,
             );
@@ -273,12 +306,43 @@ mod tests {
         assert!(seconds[40] && percent(&seconds[130..]) <= 2);
     }
 
+    /// Like `run`, in the mode `bucket`. `batch(second, uses_bucket)` gives the bytes, and whether they are late.
+    fn run_forced(batch: impl Fn(u64, bool) -> (usize, bool)) -> usize {
+        let arrival = |(bytes, is_late)| Arrival { bytes, has_queued: true, is_late };
+        let mut policy = Policy::forced(Instant::default(), arrival(batch(0, true)));
+        let ticks = (0..100_000).map(|tick| {
+            let now = Instant::from_start(Duration::from_millis(10 * tick));
+            let next = arrival(batch(tick / 100, policy.uses_bucket()));
+            policy.observe(now, next, Duration::from_millis(750), false);
+            policy.uses_bucket()
+        });
+        percent(&ticks.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_mode_bucket_keeps_only_producers_without_a_backlog() {
+        assert_eq!(run_forced(|second, _| (1 + second as usize % 20 * 100, false)), 100);
+        assert!(run_forced(|second, uses_bucket| (100, second > 0 && uses_bucket)) <= 2);
+        assert!(run_forced(|second, _| (100, (10..14).contains(&second))) >= 96, "after a burst");
+    }
+
+    #[test]
+    fn the_mode_bucket_judges_records_with_old_timestamps_by_their_rate() {
+        assert!(run_forced(|_, _| (100, true)) >= 96);
+        assert!(run_forced(|_, uses_bucket| (if uses_bucket { 10 } else { 100 }, true)) <= 2);
+    }
+
     /// Sends a batch after each `gap_ms(second, uses_bucket)` until `end_s`. Returns for each whether it used the bucket.
     fn run_gaps(end_s: u64, overlaps: bool, mut gap_ms: impl FnMut(u64, bool) -> u64) -> Vec<bool> {
         let (mut policy, mut ms, mut batches) = (Policy::new(Instant::default()), 0, Vec::new());
         while ms < end_s * 1000 {
             let now = Instant::from_start(Duration::from_millis(ms));
-            policy.observe(now, (100, overlaps), Duration::from_millis(750), true);
+            policy.observe(
+                now,
+                Arrival { bytes: 100, has_queued: overlaps, is_late: false },
+                Duration::from_millis(750),
+                true,
+            );
             batches.push(policy.uses_bucket());
             ms += gap_ms(ms / 1000, policy.uses_bucket());
         }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use metadata::Image;
 use metadata::zones::Via;
+use protocol::batch::Batch;
 use protocol::ids::PartitionId;
 use settings::parcels::ParcelSettings;
 use settings::topic_settings::TopicSettings;
 use wire::Context;
 
-use super::policy::Policy;
+use super::policy::{Arrival, Policy};
 use super::queues::connection_key;
 use super::{EntryState, Parcels};
 
@@ -53,16 +54,16 @@ impl Parcels {
         state
     }
 
-    /// Routes a batch of `bytes`, which may wait for at most `timeout`.
+    /// Routes a batch, which may wait for at most `timeout`.
     pub fn route(
         self: &Arc<Self>,
         cx: &Context,
         image: &Image,
         (id, via): (PartitionId, Via),
-        bytes: usize,
+        batch: &Batch,
         timeout: Duration,
     ) -> Transport {
-        let config = &self.logs.config;
+        let (config, bytes) = (&self.logs.config, batch.size_bytes());
         let now = self.logs.host.clock().now();
         let isr = image.topics.partition(id.topic_id, id.partition).map_or(&[][..], |it| &it.isr[..]);
         let mut receivers: Vec<i32> = isr.iter().copied().filter(|id| *id != config.node_id).collect();
@@ -86,19 +87,10 @@ impl Parcels {
             self.metrics.direct_bytes.inc_by(bytes as u64);
             return Transport::Direct;
         }
-        let delay_max = settings.window + settings.delivery_timeout;
-        let (uses_bucket, is_slowed) = if timeout < delay_max + COMMIT_TIME_MIN {
+        let (uses_bucket, is_slowed) = if timeout < delay_max(&settings) + COMMIT_TIME_MIN {
             (false, true)
-        } else if is_forced {
-            (true, false)
         } else {
-            let pays =
-                state.demand.rate(now) * settings.window.as_secs_f64() >= settings.break_even_bytes as f64;
-            let policy = state.policies.entry(connection_key(cx)).or_insert_with(|| {
-                self.changed.notify_one();
-                Policy::new(now)
-            });
-            policy.observe(now, (bytes, Parcels::are_queued(cx)), delay_max, pays);
+            let policy = self.observe(state, cx, batch, is_forced);
             (policy.uses_bucket(), policy.is_slowed())
         };
         if is_slowed {
@@ -119,4 +111,34 @@ impl Parcels {
         }
         Transport::Bucket { receivers, saved_bytes, is_forced }
     }
+
+    /// Shows a batch to the policy of its connection.
+    fn observe<'a>(
+        &self,
+        state: &'a mut EntryState,
+        cx: &Context,
+        batch: &Batch,
+        is_forced: bool,
+    ) -> &'a Policy {
+        let (clock, settings) = (self.logs.host.clock(), state.settings);
+        let (now, delay_max) = (clock.now(), delay_max(&settings));
+        let pays = state.demand.rate(now) * settings.window.as_secs_f64() >= settings.break_even_bytes as f64;
+        let arrival = Arrival {
+            bytes: batch.size_bytes(),
+            has_queued: Parcels::are_queued(cx),
+            is_late: clock.wall_ms().saturating_sub(batch.header.base_timestamp)
+                > delay_max.as_millis() as i64,
+        };
+        let policy = state.policies.entry((connection_key(cx), is_forced)).or_insert_with(|| {
+            self.changed.notify_one();
+            if is_forced { Policy::forced(now, arrival) } else { Policy::new(now) }
+        });
+        policy.observe(now, arrival, delay_max, pays);
+        policy
+    }
+}
+
+/// The longest time for which the bucket delays a batch.
+fn delay_max(settings: &ParcelSettings) -> Duration {
+    settings.window + settings.delivery_timeout
 }

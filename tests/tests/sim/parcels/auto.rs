@@ -90,6 +90,18 @@ fn sim_a_tuned_producer_uses_the_bucket() {
 }
 
 #[test]
+fn sim_a_producer_that_falls_behind_leaves_the_bucket_in_both_modes() {
+    for via in ["auto", "bucket"] {
+        let rig = Rig::new(via, 3, CHEAP_STORE);
+        let load = Load { in_flight: 5, interval: 20 * MS, duration: 60 * SECOND, buffers: true, ..LOAD };
+        let written = rig.finish(vec![rig.write(11, load)]);
+        assert_eq!(errors(&written), NO_ERRORS);
+        assert!(written[0].offsets.len() >= 2990, "{via}: {} of 3000 records", written[0].offsets.len());
+        assert!(names_a_client(&rig) && rig.sum(|it| it.puts.get()) > 0, "{via}");
+    }
+}
+
+#[test]
 fn sim_a_producer_with_a_short_time_out_never_waits_for_the_store() {
     for via in ["auto", "bucket"] {
         let rig = Rig::new(via, 3, CHEAP_STORE);

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use host::{Host, Instant, Task};
-use protocol::batch::BatchOptions;
+use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::ids::ProducerId;
 use protocol::messages::ProduceRequest;
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, Records, Uuid};
 use tests::sim::client::{Client, produce_request, produced};
 use wire::client::Node;
 
@@ -20,6 +20,8 @@ pub(super) struct Load {
     pub(super) in_flight: usize,
     pub(super) timeout_ms: i32,
     pub(super) duration: Duration,
+    /// A record has the time at which it was due, as with a client that buffers it.
+    pub(super) buffers: bool,
 }
 
 pub(super) const LOAD: Load = Load {
@@ -30,6 +32,7 @@ pub(super) const LOAD: Load = Load {
     in_flight: 15,
     timeout_ms: 30_000,
     duration: Duration::from_secs(20),
+    buffers: false,
 };
 
 pub(super) struct Written {
@@ -83,13 +86,14 @@ pub(super) struct Writer {
     client: Client,
     entries: BTreeMap<i32, (Node, Uuid)>,
     written: Written,
+    began_ms: i64,
 }
 
 impl Writer {
     pub(super) fn new(host: &Host, client: Client, load: Load) -> Writer {
         let (offsets, latencies, errors) = Default::default();
         let written = Written { id: client.below(1 << 40) as i64, load, offsets, latencies, errors };
-        Writer { host: host.clone(), client, entries: BTreeMap::new(), written }
+        Writer { host: host.clone(), client, entries: BTreeMap::new(), written, began_ms: 0 }
     }
 
     pub(super) async fn run(mut self) -> Written {
@@ -97,6 +101,7 @@ impl Writer {
         for partition in 0..load.partitions {
             self.entry(partition).await;
         }
+        self.began_ms = clock.wall_ms();
         let (began, mut next) = (clock.now(), 0);
         let mut in_flight: VecDeque<(i32, Instant, Sent)> = VecDeque::new();
         let mut failed = Vec::new();
@@ -163,7 +168,11 @@ impl Writer {
         let (node, topic_id) = self.entry(partition).await;
         // The key repeats the value.
         let value = format!("{id}-{number:08}{}", ".".repeat(load.batch_bytes / 2));
-        let batch = self.client.batch(sequenced(id, number / load.partitions), &value);
+        let due_ms = self.began_ms + (load.interval * number as u32).as_millis() as i64;
+        let mut batch = BatchBuilder::new(sequenced(id, number / load.partitions));
+        let bytes = Some(value.as_bytes());
+        batch.append(if load.buffers { due_ms } else { clock.wall_ms() }, bytes, bytes, &[]);
+        let batch = Records::from(batch.finish().to_bytes());
         let request = ProduceRequest {
             timeout_ms: load.timeout_ms,
             ..produce_request((load.topic, topic_id), partition, batch)
