@@ -205,7 +205,7 @@ async fn keep_offsets(context: &BackupContext<'_>) {
             if terms.is_empty() { Ok(()) } else { check_store(context.logs, &image).await.map(drop) };
         let mut terms = if result.is_ok() { terms } else { Vec::new() };
         let mut turn = Turn::Always;
-        if limit_ms.is_some() && image.features.has_weir_formats_3() {
+        if has_bundles(&image, limit_ms.is_some()) {
             turn = Turn::Open;
             terms.sort_by_key(|term| (term.partition <= last_written, term.partition));
         }
@@ -284,6 +284,11 @@ impl BackupContext<'_> {
     fn backup<S>(&self, term: Term, state: S) -> Backup<S> {
         Backup { leader_epoch: term.leader_epoch, written_ms: self.logs.host.clock().wall_ms(), state }
     }
+}
+
+/// Whether compacted logs and the offsets of groups go into bundles, which cost far fewer requests.
+fn has_bundles(image: &Image, has_copy_delay: bool) -> bool {
+    image.features.has_weir_formats_4() || has_copy_delay && image.features.has_weir_formats_3()
 }
 
 /// Logs the failure of a repeated task once, until the task succeeds or fails for another reason.

@@ -84,7 +84,7 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
         let earlier = memory.take().filter(|(earlier, _)| *earlier == period).map(|(_, copy)| copy);
         let mut wait = LogBackup::until_next(interval, clock.now());
         // A schema must not wait for other logs.
-        let has_bundles = has_copy_delay && image.features.has_weir_formats_3() && *topic != *SCHEMAS_TOPIC;
+        let has_bundles = super::has_bundles(&image, has_copy_delay) && *topic != *SCHEMAS_TOPIC;
         let gathering = (has_bundles && crate::tiering::lineage(&image).is_some())
             .then(|| LogBackup::gathering(interval));
         let (next, end) = (clock.now() + wait, partition.offsets().last_stable);

@@ -16,6 +16,8 @@ const CONFIGS: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("weir.remote.backup.enable", "true"),
 ];
+/// At this level, a generation has only objects of its own, so its manifest shows where it ends.
+const WITHOUT_BUNDLES: i16 = 3;
 const COMPACTED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..ONE_BROKER };
 
 impl Case {
@@ -61,6 +63,7 @@ impl Case {
 #[test]
 fn a_generation_that_compaction_has_overtaken_is_replaced_and_deleted_after_the_grace_period() {
     simulate(COMPACTED, async |case: Case| {
+        case.lower_weir_version(WITHOUT_BUNDLES).await;
         case.update(25).await;
         assert_eq!(case.generation_ends().await, [25]);
         let early_ms = case.now_ms();
@@ -91,6 +94,7 @@ fn a_generation_that_compaction_has_overtaken_is_replaced_and_deleted_after_the_
 #[test]
 fn a_generation_with_mostly_obsolete_records_is_replaced_without_losing_a_point() {
     simulate(COMPACTED, async |case: Case| {
+        case.lower_weir_version(WITHOUT_BUNDLES).await;
         let mut updates = 0;
         while case.count_objects("/backup/0/") < 500 || case.count_objects("/manifest") < 3 {
             case.update(1).await;
@@ -115,6 +119,7 @@ fn a_generation_with_mostly_obsolete_records_is_replaced_without_losing_a_point(
 #[test]
 fn a_new_leader_continues_a_generation_unless_an_object_is_missing() {
     simulate(Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS }, async |case: Case| {
+        case.lower_weir_version(WITHOUT_BUNDLES).await;
         case.update(3).await;
         case.sleep(2).await;
         case.place(&[12]).await;
@@ -127,5 +132,22 @@ fn a_new_leader_continues_a_generation_unless_an_object_is_missing() {
         case.place(&[11]).await;
         case.update(1).await;
         assert_eq!(case.generation_ends().await, [5, 6]);
+    });
+}
+
+#[test]
+fn bundles_keep_the_points_before_and_after_compaction_has_overtaken_the_backup() {
+    simulate(COMPACTED, async |case: Case| {
+        case.update(25).await;
+        case.sleep(4).await;
+        let early_ms = case.now_ms();
+        case.sleep(4).await;
+        assert!(case.count_objects("/bundles/") > 0);
+        case.cluster.store.set_outage(Some(Outage::Rejecting));
+        case.update(25).await;
+        case.sleep(10).await;
+        case.cluster.store.end_outages();
+        case.sleep(10).await;
+        assert!(case.has_point(early_ms).await && case.has_point(case.now_ms() - 4000).await);
     });
 }

@@ -78,3 +78,25 @@ fn records_come_back_after_a_trim_inside_a_segment_and_after_a_change_to_compact
     site.weir(&format!("cluster restore --time {time}"));
     assert_eq!(site.committed_offsets("t"), [0, 1, 2]);
 }
+
+#[test]
+fn without_a_copy_delay_lost_offsets_come_from_their_log_in_the_bundles() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    lost.fill("state", 0, 2);
+    for offset in [2, 1] {
+        lost.weir(&format!("group reset-offsets billing -t state:0 --to-offset {offset} --execute"));
+        wait_for_point(&site, &moment());
+    }
+    assert!(!bundles_with(&lost, "billing").is_empty());
+    let (records, backups) = (lost.records("state", "-p 0"), lost.dir.join("backups"));
+    drop(lost);
+    for path in files(&backups).keys().filter(|path| path.to_str().unwrap().contains("/offsets-")) {
+        std::fs::remove_file(path).unwrap();
+    }
+    site.weir("cluster restore");
+    assert_eq!(site.records("state", "-p 0"), records);
+    assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[1]]));
+}

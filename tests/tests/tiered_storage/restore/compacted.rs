@@ -45,12 +45,11 @@ fn a_compacted_topic_is_restored_with_values_that_compaction_removed_later() {
     lost.set("state", &["a:1", "a:2", "b:1", "c:1"]);
     LONG_WAIT.until("the log is compacted", || lost.records("state", "-p 0").len() == 3);
     lost.weir("config set topic state weir.remote.backup.enable=true");
-    wait_for_generation(&dir, 4);
+    wait_for_point(&site, &moment());
     let (early, time) = (lost.table("state"), moment());
     lost.set("state", &["a:3", "b:2", "d:1"]);
     LONG_WAIT.until("the log is compacted again", || lost.records("state", "-p 0").len() == 4);
-    wait_for_generation(&dir, 7);
-    wait_for_point(&site, &time);
+    wait_for_point(&site, &moment());
     let newest = lost.table("state");
     lost.weir("topic delete state");
     wait_for_deleted_ms(&dir);
@@ -68,12 +67,13 @@ fn a_compacted_topic_is_restored_with_values_that_compaction_removed_later() {
 fn a_backup_whose_records_the_log_has_lost_is_set_aside() {
     let bucket = tempfile::tempdir().unwrap();
     let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let other = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     let dir = site.create("state", &format!("-p 1 {BACKED_UP}"));
     site.set("state", &["a:1", "b:1"]);
-    wait_for_generation(&dir, 2);
+    wait_for_point(&other, &moment());
     let (table, time) = (site.table("state"), moment());
     site.set("state", &["c:1"]);
-    wait_for_generation(&dir, 3);
+    wait_for_point(&other, &moment());
     let newest = site.table("state");
     site.nodes[0].kill();
     std::fs::remove_dir_all(site.nodes[0].data().join("state-0")).unwrap();
@@ -82,7 +82,6 @@ fn a_backup_whose_records_the_log_has_lost_is_set_aside() {
     LONG_WAIT
         .until("a new generation begins", || generations(&dir).len() == 2 && set_aside(&site) > Some(0.0));
     assert_eq!(site.cli.rows("topic set-aside", &["topic", "end_offset"]), json!([["state", 3]]));
-    let other = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     wait_for_point(&other, &moment());
     other.weir(&format!("cluster restore --time {time}"));
     assert_eq!(other.table("state"), table);
