@@ -255,8 +255,13 @@ impl AuditLog {
     ) {
         resource.truncate(resource.floor_char_boundary(1100));
         if self.events.refusals
-            && let Some(before) =
-                self.unwritten(("refusal", user.clone(), "service", operation, resource.clone()))
+            && let Some(before) = self.unwritten((
+                "refusal",
+                user.clone(),
+                "service",
+                operation,
+                format!("{request} {resource}"),
+            ))
         {
             let more = json!({
                 "principal": user.to_string(), "request": request, "operation": operation.name(),

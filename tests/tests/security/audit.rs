@@ -38,6 +38,7 @@ fn changes_denials_and_failed_authentications_are_audited() {
     assert!(cluster.client(&alice, &["topic", "delete", "wages"], "").code != 0);
     let denied = cluster.client(&alice, &["cluster", "balancer"], "");
     assert!(denied.err.contains("User:alice lacks Describe on the cluster"), "{denied:?}");
+    assert!(cluster.client(&alice, &["mirror", "failover", "dr", "--force", "--execute"], "").code != 0);
     let stranger = cluster.client_file("stranger", "SCRAM-SHA-512", "alice", "another-secret");
     assert!(cluster.client(&stranger, &["topic", "list"], "").code != 0);
     is_in_topic(&cluster);
@@ -57,7 +58,9 @@ fn changes_denials_and_failed_authentications_are_audited() {
     assert_eq!((&deleted["principal"], &deleted["address"]), (&"User:alice".into(), &"127.0.0.1".into()));
     assert_eq!(deleted["errors"]["TOPIC_AUTHORIZATION_FAILED"], 1, "{deleted}");
     let refused = of(&lines, "refusal");
-    assert!(refused.iter().any(|line| line["request"] == "Balancer"), "{refused:?}");
+    for request in ["Balancer", "Pair"] {
+        assert!(refused.iter().any(|line| line["request"] == request), "{request}: {refused:?}");
+    }
     let of_wages = refused.iter().filter(|line| line["request"] == "Produce").count();
     assert!(of_wages <= 1, "the same within a minute is written once: {refused:?}");
     assert!(
