@@ -162,12 +162,16 @@ pub struct Policy {
 }
 
 impl Policy {
-    pub async fn read(client: &Client) -> Result<Policy, AdminError> {
+    /// `topics` are those that the caller will ask about.
+    pub async fn read(client: &Client, topics: &[String]) -> Result<Policy, AdminError> {
         let rules = rules(client).await?;
-        let acls = match rules {
+        let mut acls = match rules {
             Authorizer::None => Acls::default(),
             Authorizer::Standard { .. } => Acls::of(all(client).await?),
         };
+        for (topic, uses) in crate::ownership::read(client, topics).await?.uses {
+            acls.set_stream(&topic, uses.contains(&crate::ownership::Use::Stream));
+        }
         Ok(Policy { rules, acls })
     }
 

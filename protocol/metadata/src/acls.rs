@@ -11,7 +11,7 @@
 //! **Invariant:** the index contains exactly the stored entries. Every client request is authorized, so a lookup reads
 //! only the entries for one name and its prefixes, regardless of the total number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -77,6 +77,8 @@ struct Entry {
 pub struct Acls {
     entries: BTreeMap<Uuid, Arc<Entry>>,
     by_resource: BTreeMap<i8, OfType>,
+    /// The topics that CreateStream has made. A DENY for Kinesis applies to them.
+    streams: BTreeSet<Str>,
 }
 
 /// The entries of one resource type, by resource name.
@@ -169,6 +171,11 @@ pub fn reason<'a>(
     let needs_own_entry = resource.resource_type == ResourceType::Topic
         && crate::pair::is_saved_topic(resource.name)
         && !authorize(acls, by, who, Operation::Alter, Resource::CLUSTER);
+    // A wildcard or a prefix must not open a stream to a Kafka client whose user is kept out of Kinesis.
+    let stream_denial = (resource.resource_type == ResourceType::Topic
+        && acls.streams.contains(resource.name))
+    .then(|| services::denial(acls, by, who, Operation::All, services::KINESIS))
+    .flatten();
     let (mut found, mut allowed) = (false, None);
     for entry in acls.concerning(resource) {
         found = true;
@@ -182,11 +189,12 @@ pub fn reason<'a>(
         if acl.permission_type == Permission::Allow.code()
             && acl.implies(operation)
             && (!needs_own_entry || acl.resource_name.starts_with(crate::pair::SAVED_TOPIC_PREFIX))
+            && (stream_denial.is_none() || acl.resource_name == *resource.name)
         {
             allowed = Some(acl);
         }
     }
-    match (allowed, found) {
+    match (allowed.or(stream_denial), found) {
         (Some(acl), _) => Reason::Entry(acl),
         (None, _) if needs_own_entry => Reason::SavedRecords,
         (None, true) => Reason::NotAmongEntries,
@@ -283,6 +291,17 @@ impl Acls {
         let mut all = Acls::default();
         acls.into_iter().zip(1..).for_each(|(acl, id)| all.add(Uuid(id), acl));
         all
+    }
+
+    pub fn set_stream(&mut self, topic: &str, is_stream: bool) {
+        match is_stream {
+            true => self.streams.insert(topic.into()),
+            false => self.streams.remove(topic),
+        };
+    }
+
+    pub(crate) fn is_stream(&self, topic: &str) -> bool {
+        self.streams.contains(topic)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Uuid, &Acl)> {

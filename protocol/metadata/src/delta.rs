@@ -120,6 +120,9 @@ impl Delta {
                 let resource =
                     ConfigResource { kind: ResourceType(r.resource_type), name: r.resource_name.detached() };
                 Arc::make_mut(&mut self.image.configs).set(&resource, &r.name, r.value.as_ref());
+                if resource.kind == ResourceType::STREAM {
+                    self.index_stream(&resource.name);
+                }
                 self.changes.configs.insert(resource);
             }
             Record::FeatureLevel(r) => self.apply_feature_level(r),
@@ -247,6 +250,16 @@ impl Delta {
             if Arc::make_mut(&mut self.image.configs).remove(&configs) {
                 self.changes.configs.insert(configs);
             }
+        }
+        self.index_stream(name);
+    }
+
+    /// Records for the authorizer whether a topic is a stream.
+    fn index_stream(&mut self, topic: &str) {
+        let is_stream = crate::ownership::is_created_stream(&self.image, topic);
+        if self.image.acls.is_stream(topic) != is_stream {
+            Arc::make_mut(&mut self.image.acls).set_stream(topic, is_stream);
+            self.changes.acls = true;
         }
     }
 

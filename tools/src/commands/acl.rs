@@ -357,7 +357,8 @@ async fn check(
             "no resource given; use --topic, --group, --cluster or another resource option".to_owned()
         );
     }
-    let policy = Policy::read(client).await?;
+    let names: Vec<String> = named.iter().map(|(_, name)| name.clone()).collect();
+    let policy = Policy::read(client, &names).await?;
     let mut output = Output::new(&["resource_type", "resource_name", "allowed", "because"]);
     for (kind, name) in named {
         let resource = Resource { resource_type: *kind, name };

@@ -3,12 +3,25 @@
 
 use protocol::access::{Operation, Resource};
 
-use super::{Acls, Authorizer, Reason, Requester, reason};
+use super::{Acl, Acls, Authorizer, Reason, Requester, reason};
 
 pub const KINESIS: &str = ":kinesis";
 pub const REGISTRY: &str = ":registry";
 
-/// A service needs no ALLOW.
+/// The entry that closes the service. A service needs no ALLOW.
+pub fn denial<'a>(
+    acls: &'a Acls,
+    by: &Authorizer,
+    who: Requester<'_>,
+    operation: Operation,
+    service: &str,
+) -> Option<&'a Acl> {
+    match reason(acls, by, who, operation, Resource::topic(service)) {
+        reason @ Reason::Entry(acl) if acl.resource_name == *service && !reason.is_allowed() => Some(acl),
+        _ => None,
+    }
+}
+
 pub fn is_denied(
     acls: &Acls,
     by: &Authorizer,
@@ -16,6 +29,5 @@ pub fn is_denied(
     operation: Operation,
     service: &str,
 ) -> bool {
-    let reason = reason(acls, by, who, operation, Resource::topic(service));
-    matches!(reason, Reason::Entry(acl) if acl.resource_name == *service) && !reason.is_allowed()
+    denial(acls, by, who, operation, service).is_some()
 }

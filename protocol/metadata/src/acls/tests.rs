@@ -46,6 +46,17 @@ fn without_an_authorizer_everything_is_allowed() {
 }
 
 #[test]
+fn a_deny_for_kinesis_closes_every_stream_that_no_entry_names() {
+    let mut all = acls(&[
+        ("*", LITERAL, "User:alice", Operation::Read, ALLOW),
+        ("named", LITERAL, "User:alice", Operation::Read, ALLOW),
+        (services::KINESIS, LITERAL, "User:alice", Operation::All, DENY),
+    ]);
+    ["named", "later"].iter().for_each(|topic| all.set_stream(topic, true));
+    assert_eq!(["topic", "named", "later"].map(|it| may(&all, Operation::Read, it)), [true, true, false]);
+}
+
+#[test]
 fn deny_wins_over_allow() {
     let both = acls(&[
         ("t", LITERAL, "User:alice", Operation::All, ALLOW),

@@ -44,6 +44,13 @@ fn a_name_alone_gives_no_owner() {
 }
 
 #[test]
+fn the_authorizer_knows_the_created_streams() {
+    let image =
+        image(&[(ResourceType::STREAM, "s", STREAM_CREATED, "1"), (ResourceType::STREAM, "t", "tags", "{}")]);
+    assert_eq!(["s", "t"].map(|topic| image.acls.is_stream(topic)), [true, false]);
+}
+
+#[test]
 fn defaults_apply_only_where_they_keep_the_promises() {
     let defaults = [
         ("log.retention.bytes", "5"),

@@ -33,7 +33,7 @@ async fn decisions(visit: &Visit) -> Result<Markup, Problem> {
     let (principal, resource) =
         (principal_of(pasted::name(visit.param("principal")))?, parse_resource(visit)?);
     let address = visit.parsed("address")?.unwrap_or(visit.address());
-    let policy = Policy::read(visit.client()).await?;
+    let policy = Policy::read(visit.client(), &[resource.name.to_owned()]).await?;
     let reason = |operation: &Operation| {
         policy.reason(Requester { principal: &principal, address }, *operation, resource)
     };

@@ -68,7 +68,7 @@ pub(super) fn apply(conversion: &mut Conversion, statements: &[Statement], topic
     let names_kinesis = conversion.allowed.iter().any(|it| it.service == Kinesis);
     let count = conversion.denied.len();
     let deliveries = group_of(WILDCARD);
-    if depend_on_topics(conversion) {
+    if names_kinesis && depend_on_topics(conversion) {
         conversion.notes.push(
             "Kinesis streams and Kafka topics share their names, so a wildcard separates only those that exist now; \
              repeat the import after you create a stream"
