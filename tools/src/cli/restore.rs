@@ -22,7 +22,7 @@ pub struct BucketArgs {
 
 #[derive(Debug, Args)]
 pub struct TopicRestoreArgs {
-    /// Name of the deleted topic; with --expired or --set-aside also of an existing one
+    /// Name of the deleted topic; with --time, --expired or --set-aside also of an existing one
     #[arg(required_unless_present = "list")]
     pub name: Option<String>,
     /// List the deleted topics that can be restored
@@ -43,6 +43,9 @@ pub struct TopicRestoreArgs {
     /// Also restore the records that retention or delete-records removed within the grace period
     #[arg(long)]
     pub expired: bool,
+    /// Restore the records that the topic had at this time: an age such as 1h, or a time such as 2026-11-24T10:00:00Z
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["list", "set_aside"])]
+    pub time: Option<String>,
     /// Restore only the records that were set aside with this number
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", conflicts_with = "expired")]
     pub set_aside: Option<std::num::NonZeroUsize>,

@@ -35,6 +35,8 @@ pub struct PointQuery {
     pub includes_expired: bool,
     /// These topics do not limit the point. They are restored as far as the bucket has them.
     pub ignored_topics: BTreeSet<String>,
+    /// With an id, the point has only this topic, and no groups.
+    pub topic_id: Option<String>,
 }
 
 /// A cluster at one point in time.
@@ -173,7 +175,8 @@ impl Search<'_> {
             Some(next_ms) => self.topics_of(*next_ms).await?.unwrap_or_default(),
             None => Vec::new(),
         };
-        let topics = with_later_topics(&backup.state.topics, later);
+        let mut topics = with_later_topics(&backup.state.topics, later);
+        topics.retain(|topic| self.query.topic_id.as_ref().is_none_or(|id| *id == topic.id));
         let mut groups = match self.groups(&topics, time_ms).await? {
             Ok(groups) => groups,
             Err(earlier) => return Ok(Err(earlier)),
@@ -240,6 +243,9 @@ impl Search<'_> {
         topics: &[SavedTopic],
         time_ms: i64,
     ) -> Result<Result<BTreeMap<String, SavedGroup>, Earlier>, RemoteError> {
+        if self.query.topic_id.is_some() {
+            return Ok(Ok(BTreeMap::new()));
+        }
         let name = InternalTopic::ConsumerOffsets.name().to_owned();
         let id = self.keys.lineage().to_owned();
         let topic = &SavedTopic { name, id, ..SavedTopic::default() };

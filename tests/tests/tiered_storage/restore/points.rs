@@ -182,3 +182,31 @@ fn the_latest_point_precedes_a_topic_that_is_not_copied_yet_and_stays_for_a_seco
     assert_eq!(site.committed_offsets("t")[0], 0);
     assert_eq!(until("latest --ignore-topic old"), first);
 }
+
+#[test]
+fn one_topic_is_restored_as_it_was_at_a_time_while_it_exists() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    site.create("t", &format!("-p 1 {TIERED}"));
+    site.weir("group reset-offsets billing -t t:0 --to-earliest --execute");
+    // This topic holds back the point of the cluster, but not that of another topic.
+    site.create("slow", &format!("-p 1 {TIERED} -c weir.remote.copy.max.delay.ms=3600000"));
+    site.fill("slow", 0, 1);
+    site.fill("t", 0, 3);
+    let (records, time) = (site.records("t", "-p 0"), moment());
+    site.fill("t", 0, 2);
+    site.create("later", &format!("-p 1 {TIERED}"));
+    let restore = format!("topic restore t --time {time}");
+    LONG_WAIT.until("the bucket has the point", || {
+        site.cli.run(&format!("{restore} --as old --dry-run")).code == 0
+    });
+    site.cli.assert_fails(&restore, "choose another name with --as");
+    site.weir(&format!("{restore} --as old"));
+    let values = |records: &[Value]| {
+        Vec::from_iter(records.iter().map(|it| (it["offset"].clone(), it["value"].clone())))
+    };
+    assert_eq!(values(&site.records("old", "-p 0")), values(&records));
+    assert_eq!(site.records("t", "-p 0").len(), 5);
+    site.cli
+        .assert_fails(&format!("topic restore later --time {time} --as none"), "was not in the bucket at");
+}

@@ -1,18 +1,19 @@
-//! `weir topic restore`: finds a deleted topic in the bucket, and keeps it there while it is copied.
+//! `weir topic restore`: finds a deleted topic or an earlier state of a topic in the bucket, and keeps it there while it is copied.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use admin::Remarks;
 use admin::client::Client;
 use admin::wait_limit::WaitLimit;
 use protocol::Uuid;
 use protocol::calendar::in_utc;
 use tiered::backup::{PURGING, has_backup, is_in_bucket, is_tiered};
-use tiered::restore::{self, Selection, Source, TopicDir};
+use tiered::restore::{self, PointQuery, Selection, Source, TopicDir};
 use tiered::{Layout, RemoteError, TopicEntry};
 
 use super::topics::{self, Restored, Wanted};
-use super::{Destination, RETENTION, report, to_message};
+use super::{Destination, RETENTION, point, report, to_message};
 use crate::cli::TopicRestoreArgs;
 use crate::output::Output;
 
@@ -46,7 +47,12 @@ pub(crate) async fn run(
     };
     let (dir, entry) = select(name, candidates)?;
     let (is_own, lineage) = (is_own(&destination, &dir, &entry), entry.lineage.clone().unwrap_or_default());
-    let wanted = [wanted(&destination, &args, (dir, entry), selection).await?];
+    let mut output = Output::new(report::COLUMNS);
+    let mut wanted = [wanted(&destination, &args, (dir, entry), selection).await?];
+    if let Some(time) = &args.time {
+        let point = (time.as_str(), lineage.as_str());
+        Box::pin(go_back(&destination, &args, point, &mut wanted[0], &mut output.remarks)).await?;
+    }
     if let Selection::SetAside(number) = selection
         && !topics::has_records(&destination, &wanted[0]).await?
     {
@@ -69,7 +75,6 @@ pub(crate) async fn run(
         true => format!("{why}; choose another name with --as"),
         false => why,
     })?;
-    let mut output = Output::new(report::COLUMNS);
     if !is_own {
         output.note(format!("topic {name} is from the cluster {}/{lineage}", dir.layout.root()));
     }
@@ -124,6 +129,38 @@ async fn wanted(
     })
 }
 
+/// Limits a topic to the partitions and records that it had at a time.
+async fn go_back(
+    destination: &Destination,
+    args: &TopicRestoreArgs,
+    (time, lineage): (&str, &str),
+    topic: &mut Wanted,
+    remarks: &mut Remarks,
+) -> Result<(), String> {
+    let (dir, id) = (&topic.source.dir, topic.source.dir.id.to_string());
+    let query = PointQuery {
+        time_ms: point::time_ms(time, destination.client.host.clock().wall_ms())?,
+        includes_expired: args.expired,
+        topic_id: Some(id.clone()),
+        ..PointQuery::default()
+    };
+    let mut found =
+        point::find(&destination.bucket, (&dir.layout, lineage), &query, args.dry_run, remarks).await?;
+    let plans = found.plans.remove(&id).filter(|plans| !plans.is_empty()).ok_or_else(|| {
+        let time = in_utc(found.time_ms);
+        format!(
+            "the topic with id {id} was not in the bucket at {time}; --list and --id select an earlier one"
+        )
+    })?;
+    if !found.ignored_topics.is_empty() {
+        remarks.note("the topic may end before that point, and its transactions may be incomplete");
+    }
+    topic.source.time_ms = Some(found.time_ms);
+    topic.partitions = plans.len() as i32;
+    topic.plans = Some(plans);
+    Ok(())
+}
+
 /// Restores the topic, and postpones the purge of its source meanwhile.
 async fn copy(destination: &Destination, wanted: &[Wanted; 1]) -> Result<Restored, String> {
     let ([topic], clock) = (wanted, destination.client.host.clock());
@@ -171,8 +208,8 @@ async fn candidates(
     selection: Selection,
 ) -> Result<Candidates, String> {
     let live: BTreeSet<Uuid> = destination.topics.values().map(|(id, _)| *id).collect();
-    let is_wanted =
-        |found| id.is_none_or(|id| id == found) && (selection != Selection::Live || !live.contains(&found));
+    let may_exist = selection != Selection::Live || args.time.is_some();
+    let is_wanted = |found| id.is_none_or(|id| id == found) && (may_exist || !live.contains(&found));
     let read = async |layout: Layout, all: &mut Candidates| {
         let mut entries =
             restore::entries(&destination.bucket, &layout, is_wanted).await.map_err(to_message)?;

@@ -1,4 +1,4 @@
-//! `weir cluster restore --time`: selects the point in time, and reports what it leaves out.
+//! `--time` of a restore: selects the point in time, and reports what it leaves out.
 
 use std::collections::BTreeSet;
 
@@ -16,17 +16,23 @@ use super::topics::RESTORED_FROM;
 use super::{Destination, report};
 use crate::cli::ClusterRestoreArgs;
 
-/// None without `--time`. `latest` is the largest time.
+/// `latest` is the largest time.
+pub(super) fn time_ms(text: &str, now_ms: i64) -> Result<i64, String> {
+    let text = pasted::name(text);
+    match Position::without_date(text) {
+        Some(Position::Latest) => Ok(i64::MAX),
+        Some(Position::Ago(ms)) => Ok(now_ms.saturating_sub(ms)),
+        Some(Position::Offset(ms @ TIMESTAMP_MS_MIN..)) => Ok(ms),
+        _ => moment::time_ms(text).map_err(|why| format!("--time: {}, or latest", why.full_message())),
+    }
+}
+
+/// None without `--time`.
 pub(super) fn query(args: &ClusterRestoreArgs, now_ms: i64) -> Result<Option<PointQuery>, String> {
-    let Some(text) = args.time.as_deref().map(pasted::name) else { return Ok(None) };
-    let time_ms = match Position::without_date(text) {
-        Some(Position::Latest) => i64::MAX,
-        Some(Position::Ago(ms)) => now_ms.saturating_sub(ms),
-        Some(Position::Offset(ms @ TIMESTAMP_MS_MIN..)) => ms,
-        _ => moment::time_ms(text).map_err(|why| format!("--time: {}, or latest", why.full_message()))?,
-    };
+    let Some(text) = &args.time else { return Ok(None) };
     let ignored_topics = args.ignored_topics.iter().map(|name| pasted::name(name).to_owned()).collect();
-    Ok(Some(PointQuery { time_ms, includes_expired: args.expired, ignored_topics }))
+    let time_ms = time_ms(text, now_ms)?;
+    Ok(Some(PointQuery { time_ms, includes_expired: args.expired, ignored_topics, topic_id: None }))
 }
 
 /// The point of an earlier run of this restore. `latest` must resume there, because a running source has later ones.
