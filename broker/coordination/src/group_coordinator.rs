@@ -14,7 +14,6 @@ use coordinator::{
 };
 use host::Clock;
 use host::Mutex;
-use metadata::config_layers::ConfigLayers;
 use metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use metadata::{Changes, Image};
 use protocol::batch::Compression;
@@ -42,7 +41,6 @@ pub struct Groups {
     serves_consumers: bool,
     serves_streams: bool,
     metadata: Arc<MetadataCache>,
-    broker: Arc<BrokerConfig>,
     share_calls: ShareCalls,
     /// The features whose absence was logged.
     logged_as_disabled: Mutex<BTreeSet<&'static str>>,
@@ -57,7 +55,6 @@ impl Groups {
             serves_consumers: serves("consumer"),
             serves_streams: serves("streams"),
             metadata: Arc::clone(&logs.metadata),
-            broker: Arc::clone(&logs.config),
             share_calls: ShareCalls::new(&logs.host, share_state),
             logged_as_disabled: Mutex::default(),
         }
@@ -123,13 +120,6 @@ impl GroupCoordinator {
     /// Like `check_serves_consumers`, for share groups. Only their feature disables them.
     pub fn check_serves_shares(&self) -> Result<(), ErrorCode> {
         self.check_feature(SHARE_VERSION, true)
-    }
-
-    /// Whether the cluster waits for a restore.
-    pub fn awaits_restore(&self) -> bool {
-        let Groups { metadata, broker, .. } = self.kind();
-        ConfigLayers::new(&metadata.current(), &broker.server, broker.node_id)
-            .is_on("weir.remote.restore.pending")
     }
 
     fn check_feature(&self, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {

@@ -93,6 +93,8 @@ pub struct BrokerConfig {
     pub inter_broker_listener: Str,
     /// The listener on which the controllers are reached.
     pub controller_listener: Str,
+    /// `weir.remote.restore.pending` in the properties. A cluster-wide value overrides it.
+    pub awaits_restore: bool,
     pub controller_protocol: SecurityProtocol,
     pub log_dirs: Vec<PathBuf>,
     /// None uses the id stored in the log dirs.
@@ -186,6 +188,7 @@ impl BrokerConfig {
             listeners,
             inter_broker_listener,
             controller_listener: Str::from(controller_listener),
+            awaits_restore: server.bool("weir.remote.restore.pending"),
             controller_protocol,
             log_dirs,
             cluster_id: None,

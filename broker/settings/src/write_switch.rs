@@ -28,6 +28,14 @@ impl WriteSwitch {
         self.writable_promotion.load(Ordering::SeqCst) >= self.required_promotion.load(Ordering::SeqCst)
     }
 
+    /// Whether the partner has a promotion that the metadata lacks, because no controller could store it.
+    pub fn is_superseded(&self, image: &Image) -> bool {
+        image
+            .configs
+            .pair()
+            .is_some_and(|pair| pair.promotion < self.required_promotion.load(Ordering::SeqCst))
+    }
+
     pub fn note_published(&self, image: &Image) {
         self.writable_promotion.fetch_min(writable_promotion(image), Ordering::SeqCst);
     }

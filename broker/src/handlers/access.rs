@@ -4,7 +4,7 @@
 //! authorized the client, because only the handler knows where its response has the error. `tidy` checks that it does.
 
 use protocol::{ApiKey, ErrorCode};
-use wire::Context;
+use wire::{Context, Operation, Resource};
 
 use super::standby;
 use crate::broker::Broker;
@@ -58,8 +58,11 @@ pub(super) enum ClusterState {
     },
     /// The other cluster of the pair has taken over the clients.
     Deposed,
-    /// The cluster waits for a restore. A consumer would find no offset, and commit another position.
-    Restoring,
+    /// The cluster waits for a restore. A consumer would find no offset, and commit another position. A producer would
+    /// occupy a topic, and the ACLs are missing. The commands of administrators read and commit, but never write.
+    Restoring {
+        by_this_client: bool,
+    },
 }
 
 #[inline]
@@ -69,10 +72,12 @@ fn decide(access: Access, state: ClusterState) -> Result<(), ErrorCode> {
     match (state, access) {
         (Serving, _) | (_, Always) => Ok(()),
 
-        (Restoring, Join | Resume) => Err(ErrorCode::CoordinatorLoadInProgress),
+        (Restoring { .. }, Member | Lookup | Forward) => Ok(()),
+        (Restoring { by_this_client: true }, Read | Coordinate | Commit) => Ok(()),
+        (Restoring { .. }, Read | Write) => Err(ErrorCode::NotLeaderOrFollower),
+        (Restoring { .. }, Join | Resume | Coordinate | Commit) => Err(ErrorCode::CoordinatorLoadInProgress),
         // A member of the lost cluster gives up its assignment, so that the restore can commit offsets.
-        (Restoring, Heartbeat) => Err(ErrorCode::UnknownMemberId),
-        (Restoring, Read | Write | Coordinate | Commit | Member | Lookup | Forward) => Ok(()),
+        (Restoring { .. }, Heartbeat) => Err(ErrorCode::UnknownMemberId),
 
         (Deposed, Read | Write) => Err(ErrorCode::NotLeaderOrFollower),
         (Deposed, Coordinate | Commit | Join | Heartbeat | Member | Lookup | Resume) => {
@@ -114,19 +119,35 @@ impl Broker {
     pub(super) fn check_access_as(&self, cx: &Context, access: Access) -> Result<(), ErrorCode> {
         let state = match self.metadata.write_switch.is_on() {
             true => ClusterState::Serving,
-            false => standby::state_for(cx, &self.metadata.current()),
+            false => standby::state_for(self, cx, &self.metadata.current()),
         };
         let decided = decide(access, state);
         if decided.is_err() && state == ClusterState::Deposed {
             standby::retire_connection(cx);
         }
         decided?;
-        // A restore can overlap with the other states. Only the classes that it concerns look up its setting.
-        match decide(access, ClusterState::Restoring) {
-            Err(error) if self.groups.awaits_restore() => Err(error),
-            _ => Ok(()),
+        // A restore can overlap with the other states.
+        if access == Access::Always || !self.awaits_restore() {
+            return Ok(());
         }
+        let by_this_client = passes_restore(cx);
+        // An application would take the name of a topic. Kafka's tools can still change settings, and so end the wait.
+        if cx.key == ApiKey::CreateTopics && !by_this_client {
+            return Err(ErrorCode::NotController);
+        }
+        decide(access, ClusterState::Restoring { by_this_client })
     }
+
+    /// Whether the cluster is closed to applications and services, until a restore or an operator opens it.
+    pub fn awaits_restore(&self) -> bool {
+        self.metadata.restore_pending().unwrap_or(self.config.awaits_restore)
+    }
+}
+
+/// Whether the client is a node, or the command of an administrator. Without ACLs, every user counts as one.
+pub(super) fn passes_restore(cx: &Context) -> bool {
+    let is_allowed = |operation| cx.allowed(operation, Resource::CLUSTER);
+    standby::is_weir(cx) && (is_allowed(Operation::AlterConfigs) || is_allowed(Operation::ClusterAction))
 }
 
 #[cfg(test)]
@@ -145,7 +166,11 @@ mod tests {
             (Promoting { by_this_client: true }, &[Always, Read, Commit, Lookup, Resume, Forward]),
             (Promoting { by_this_client: false }, &[Always, Lookup, Resume, Forward]),
             (Deposed, &[Always]),
-            (Restoring, &[Always, Read, Write, Coordinate, Commit, Member, Lookup, Forward]),
+            (
+                Restoring { by_this_client: true },
+                &[Always, Read, Coordinate, Commit, Member, Lookup, Forward],
+            ),
+            (Restoring { by_this_client: false }, &[Always, Member, Lookup, Forward]),
         ] {
             let served: Vec<Access> =
                 all.into_iter().filter(|access| decide(*access, state).is_ok()).collect();

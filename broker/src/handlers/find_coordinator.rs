@@ -28,7 +28,7 @@ pub async fn handle(
     request: FindCoordinatorRequest,
 ) -> Reply<FindCoordinatorResponse> {
     let image = broker.metadata.current();
-    let partner = match standby::is_referred(&cx, &image) {
+    let partner = match standby::is_referred(&broker, &cx, &image) {
         true => Some(Box::pin(referral::coordinators(&broker, &cx)).await),
         false => None,
     };

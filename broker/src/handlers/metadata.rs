@@ -16,6 +16,7 @@ use replica::replication::follower_checks;
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 use zones::steering;
 
+use super::access::passes_restore;
 use super::{referral, standby};
 use crate::broker::Broker;
 
@@ -36,7 +37,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
     let zone = steering::zone_of(&broker.config, &image, &cx, request.steering).filter(|_| !is_for_referral);
     let reply =
         ResponseBuilder { broker: &broker, cx: &cx, listener, zone, image: &image, request: &request };
-    if standby::is_referred(&cx, &image)
+    if standby::is_referred(&broker, &cx, &image)
         && let Some(response) = Box::pin(reply.of_partner()).await
     {
         return Reply::Now(response);
@@ -217,11 +218,16 @@ impl ResponseBuilder<'_> {
             }
             response
         };
-        if !self.may_describe(name) {
-            return refused(ErrorCode::TopicAuthorizationFailed);
-        }
-        if let Some(topic) = self.image.topics.by_name(name) {
+        let may_describe = self.may_describe(name);
+        if let Some(topic) = self.image.topics.by_name(name).filter(|_| may_describe) {
             return self.topic(topic);
+        }
+        // The topic or the permission may come back. Producers give up their records after the other errors.
+        if self.broker.awaits_restore() && !passes_restore(self.cx) {
+            return refused(ErrorCode::LeaderNotAvailable);
+        }
+        if !may_describe {
+            return refused(ErrorCode::TopicAuthorizationFailed);
         }
         // Versions below 4 cannot disable automatic topic creation.
         let wants_creation = self.cx.version < 4 || self.request.allow_auto_topic_creation;
@@ -235,7 +241,7 @@ impl ResponseBuilder<'_> {
                 return refused(ErrorCode::TopicAuthorizationFailed);
             }
             // Neither a restore nor a mirror overwrites a topic.
-            let is_open = self.broker.metadata.write_switch.is_on() && !self.broker.groups.awaits_restore();
+            let is_open = self.broker.metadata.write_switch.is_on() && !self.broker.awaits_restore();
             if topic_view::is_internal(name) || is_open {
                 missing.push(name.clone());
             }

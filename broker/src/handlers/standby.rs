@@ -4,10 +4,12 @@
 //! has changed. So a cluster that refers its clients closes the connection after it has refused them.
 
 use metadata::Image;
-use metadata::pair::{Pair, Phase};
-use wire::Context;
+use metadata::pair::Phase;
+use protocol::ApiKey;
+use wire::{Context, Operation, Resource};
 
 use super::access::ClusterState;
+use crate::broker::Broker;
 
 /// Weir's commands, services and mirrors always mean the cluster that they connect to.
 pub(super) fn is_weir(cx: &Context) -> bool {
@@ -15,17 +17,28 @@ pub(super) fn is_weir(cx: &Context) -> bool {
 }
 
 /// The state of a cluster that accepts no writes, for one client.
-pub(super) fn state_for(cx: &Context, image: &Image) -> ClusterState {
+pub(super) fn state_for(broker: &Broker, cx: &Context, image: &Image) -> ClusterState {
     match image.configs.pair().map(|pair| pair.phase) {
-        _ if is_referred(cx, image) => ClusterState::Deposed,
+        _ if is_referred(broker, cx, image) => ClusterState::Deposed,
+        Some(Phase::Deposed | Phase::Rejoining) if cx.key == ApiKey::Fetch && !is_administrator(cx) => {
+            ClusterState::Deposed
+        }
         Some(Phase::Waiting | Phase::Sealed) => ClusterState::Paused,
         Some(Phase::Promoting) => ClusterState::Promoting { by_this_client: is_weir(cx) },
         _ => ClusterState::Standby,
     }
 }
 
-pub(super) fn is_referred(cx: &Context, image: &Image) -> bool {
-    image.configs.pair().is_some_and(Pair::refers_clients) && !is_weir(cx)
+/// A former primary does not learn of revoked access, so only these users can read its records.
+fn is_administrator(cx: &Context) -> bool {
+    security::is_from_broker(cx) || cx.allowed(Operation::Alter, Resource::CLUSTER)
+}
+
+pub(super) fn is_referred(broker: &Broker, cx: &Context, image: &Image) -> bool {
+    let is_former_primary = image.configs.pair().is_some_and(|pair| {
+        pair.refers_clients() || pair.phase.is_primary() && broker.metadata.write_switch.is_superseded(image)
+    });
+    is_former_primary && !is_weir(cx)
 }
 
 /// The leader epochs of a standby can exceed those of the primary, whose metadata a client would then ignore.

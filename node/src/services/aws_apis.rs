@@ -182,7 +182,7 @@ impl LocalBroker for Local {
     }
 
     fn is_ready(&self) -> bool {
-        self.broker.upgrade().is_some_and(|broker| broker.is_ready())
+        self.broker.upgrade().is_some_and(|broker| broker.is_ready() && !broker.awaits_restore())
     }
 
     fn reboot(&self) {

@@ -34,7 +34,9 @@ pub fn registry_of(broker: &Arc<Broker>, threads: Threads) -> Option<Arc<Registr
     let context = RegistryContext {
         cluster_id: node.cluster_id,
         image: node.image,
-        is_ready: Box::new(move || weak.upgrade().is_some_and(|broker| broker.is_ready())),
+        is_ready: Box::new(move || {
+            weak.upgrade().is_some_and(|broker| broker.is_ready() && !broker.awaits_restore())
+        }),
         create_topics: Box::new(move |request| {
             let link = Arc::clone(&link);
             Box::pin(async move { link.call_once(&request).await.map_err(|error| error.to_string()) })

@@ -218,7 +218,8 @@ impl Site {
             error
         };
         let claim = match self.config.authenticator.identify(None, &[]).user {
-            _ if !self.store.broker.is_ready() => Kind::Unavailable.fail("This node is starting or stopping"),
+            _ if !self.store.broker.is_ready() => Kind::Unavailable
+                .fail("This node is starting or stopping, or its cluster waits for a restore"),
             Some(Visitor::Anonymous) => self.check_anonymous(peer, head).map(|()| None),
             _ => match signature::claim(&self.store, api, head) {
                 Err(_) if self.config.authenticator.services_stay_open => {

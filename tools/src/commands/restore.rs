@@ -37,7 +37,7 @@ const ENDPOINT: &str = "weir.remote.storage.endpoint";
 const REGION: &str = "weir.remote.storage.region";
 const STORE_ID: &str = "weir.remote.storage.id";
 const WEAK_CERTIFICATES: &str = "weir.ssl.weak.certificates.enable";
-const PENDING: &str = "weir.remote.restore.pending";
+pub(super) const PENDING: &str = "weir.remote.restore.pending";
 const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.

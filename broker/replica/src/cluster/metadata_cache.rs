@@ -7,18 +7,20 @@
 //! **Invariant:** images only get newer. A request reads one image from start to end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI8, AtomicI64, Ordering};
 use std::time::Duration;
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
-use metadata::{Acls, Configs, DelegationTokens, Image, ScramCredentials, Topic};
+use metadata::{Acls, ConfigResource, Configs, DelegationTokens, Image, ScramCredentials, Topic};
 use protocol::bounds;
 use security::Rate;
 use settings::write_switch::WriteSwitch;
 use tokio::sync::watch;
 
 use crate::cluster::deleted_topics::DeletedTopics;
+
+const RESTORE_PENDING: &str = "weir.remote.restore.pending";
 
 #[derive(Debug)]
 pub struct MetadataCache {
@@ -27,6 +29,8 @@ pub struct MetadataCache {
     applied: watch::Sender<Arc<Image>>,
     /// Every request reads this, so it must not need the lock of the image.
     has_request_time_quotas: AtomicBool,
+    /// The cluster-wide `RESTORE_PENDING` as 0 or 1, or -1 if it is not set. Every request reads this too.
+    restore_pending: AtomicI8,
     pub write_switch: WriteSwitch,
     confirmed_ms: AtomicI64,
     deleted_topics: DeletedTopics,
@@ -40,6 +44,7 @@ impl Default for MetadataCache {
             published: watch::Sender::new(Arc::clone(&nothing)),
             applied: watch::Sender::new(nothing),
             has_request_time_quotas: AtomicBool::new(false),
+            restore_pending: AtomicI8::new(-1),
             write_switch: WriteSwitch::default(),
             confirmed_ms: AtomicI64::new(0),
             deleted_topics: DeletedTopics::default(),
@@ -77,6 +82,11 @@ impl MetadataCache {
         self.has_request_time_quotas.load(Ordering::Relaxed)
     }
 
+    /// None if the cluster has no dynamic value.
+    pub fn restore_pending(&self) -> Option<bool> {
+        Some(self.restore_pending.load(Ordering::Acquire)).filter(|value| *value >= 0).map(|value| value == 1)
+    }
+
     /// Publishes an image. `deleted` lists the topics that were removed since the previous one.
     pub(crate) fn publish<'a>(&self, image: Arc<Image>, deleted: impl Iterator<Item = &'a Topic>) {
         assert!(image.end_offset >= self.current().end_offset, "metadata only gets newer");
@@ -85,7 +95,11 @@ impl MetadataCache {
         let limits_time = image.client_quotas.has_key(Rate::RequestPercentage.key());
         self.has_request_time_quotas.store(limits_time, Ordering::Relaxed);
         self.write_switch.note_published(&image);
+        let pending = image.configs.value(&ConfigResource::cluster_default(), RESTORE_PENDING);
+        let pending = pending.map_or(-1, |text| i8::from(text.trim().eq_ignore_ascii_case("true")));
         self.published.send_replace(image);
+        // Do this last, so that a request that finds the cluster open also finds the restored ACLs.
+        self.restore_pending.store(pending, Ordering::Release);
     }
 
     pub fn set_applied(&self, image: Arc<Image>) {

@@ -75,7 +75,8 @@ impl Produce<'_> {
         let id = PartitionId { topic_id: topic.id, partition: index };
         match (self.broker.replicas.find(id), topic.partition(index)) {
             (Some(partition), Some(_))
-                if self.is_stopped && self.settings(&partition).writes.phase.is_some() =>
+                if self.is_stopped
+                    && (self.settings(&partition).writes.phase.is_some() || self.broker.awaits_restore()) =>
             {
                 Err(ErrorCode::NotLeaderOrFollower)
             }

@@ -123,7 +123,9 @@ impl Follower {
             let is_ready = (self.context.is_ready)();
             let result = match is_ready {
                 true => self.read_to_end(&mut position).await,
-                false => Err(RegistryError::store("the broker is starting")),
+                false => {
+                    Err(RegistryError::store("the broker is starting, or its cluster waits for a restore"))
+                }
             };
             let has_failed = result.is_err();
             if let Err(error) = &result

@@ -1,9 +1,11 @@
 //! Tests restores without manifests, indexes or the object `cluster`, a cluster that waits for its restore, and the check
 //! of a running cluster's backup.
 
-use protocol::ErrorCode;
-use protocol::messages::MetadataRequest;
 use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::{MetadataRequest, UpdateFeaturesRequest};
+use protocol::{ApiKey, ErrorCode};
+use tests::process::{free_port, http, requests};
 
 use super::points::{moment, wait_for_point};
 use super::*;
@@ -16,10 +18,31 @@ fn objects(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     files(dir).into_keys().filter(|path| path.to_str().unwrap().ends_with(suffix)).collect()
 }
 
+/// A cluster at `weir.version` 3, in whose backup each partition has its own objects.
+fn without_bundles(bucket: &Path) -> Site {
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let site = Site::start(1, bucket, &[CLUSTER_ID]);
+    let (feature, upgrade_type) = ("weir.version".into(), UNSAFE_DOWNGRADE);
+    let feature_updates =
+        vec![FeatureUpdateKey { feature, max_version_level: 3, upgrade_type, ..Default::default() }];
+    let request = UpdateFeaturesRequest { feature_updates, timeout_ms: 5000, ..Default::default() };
+    assert_eq!(call(&site, &request).error_code, 0);
+    site
+}
+
+fn call<R: protocol::Request>(site: &Site, request: &R) -> R::Response {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let cluster = Cluster::new(&host::real::host(), [site.cli.0.clone()], ClusterOptions::default());
+        let brokers = cluster.refresh(Some(&[])).await.unwrap().brokers;
+        cluster.broker(brokers[0].node_id).unwrap().call(request).await.unwrap()
+    })
+}
+
 #[test]
 fn a_restore_rebuilds_manifests_and_indexes_and_names_the_objects_that_move_its_point() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let lost = without_bundles(bucket.path());
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     let dir = lost.create("t", &format!("-p 4 {TIERED} {ROLLING}"));
     let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
@@ -65,14 +88,9 @@ fn a_restore_rebuilds_manifests_and_indexes_and_names_the_objects_that_move_its_
 
 /// Requests the metadata of a topic as a producer does.
 fn request_topic(site: &Site, name: &str) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let topics = Some(vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }]);
-    let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
-    let response = runtime.block_on(async {
-        let cluster = Cluster::new(&host::real::host(), [site.cli.0.clone()], ClusterOptions::default());
-        let brokers = cluster.refresh(Some(&[])).await.unwrap().brokers;
-        cluster.broker(brokers[0].node_id).unwrap().call(&request).await.unwrap()
-    });
+    let response =
+        call(site, &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() });
     assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
 }
 
@@ -90,9 +108,10 @@ fn a_cluster_that_waits_for_its_restore_keeps_consumers_out_until_their_offsets_
         [OTHER_CLUSTER_ID, "weir.remote.restore.pending=true", "group.initial.rebalance.delay.ms=0"];
     let site = Site::start(1, bucket.path(), &settings);
     request_topic(&site, "t");
+    assert!(site.cli.run("cluster health").out.contains("closed to applications"));
     site.create("taken", "-p 2");
     assert_eq!(site.cli.rows("topic list", &["topic"]), json!([["taken"]]));
-    site.cli.assert_fails("cluster restore", "the cluster keeps consumers out");
+    site.cli.assert_fails("cluster restore", "the cluster keeps consumers and producers out");
     assert_ne!(site.cli.run("consume t -g early --from earliest -n 1 --timeout 2").code, 0);
     site.weir("topic delete taken");
     site.weir("cluster restore");
@@ -100,6 +119,57 @@ fn a_cluster_that_waits_for_its_restore_keeps_consumers_out_until_their_offsets_
     assert_eq!(record["offset"], 1);
     let again = site.cli.run("cluster restore");
     assert!(again.code == 0 && again.err.contains("group billing keeps the offsets"), "{again:?}");
+}
+
+/// Sends requests as a client that is not `weir`. Returns the errors of the topic's metadata, a read and a creation.
+fn errors_of_application(site: &Site) -> [i64; 3] {
+    let connection = std::net::TcpStream::connect(&site.cli.0).unwrap();
+    let send =
+        |key, body, place| requests::send(&connection, key, body).pointer(place).unwrap().as_i64().unwrap();
+    let partitions = json!([{"partitionIndex": 0, "timestamp": -1, "currentLeaderEpoch": -1}]);
+    let offsets = json!({"replicaId": -1, "topics": [{"name": "taken", "partitions": partitions}]});
+    let topic = json!({"name": "own", "numPartitions": 1, "replicationFactor": 1});
+    [
+        send(ApiKey::Metadata, json!({"topics": [{"name": "t"}]}), "/topics/0/errorCode"),
+        send(ApiKey::ListOffsets, offsets, "/topics/0/partitions/0/errorCode"),
+        send(ApiKey::CreateTopics, json!({"topics": [topic], "timeoutMs": 9000}), "/topics/0/errorCode"),
+    ]
+}
+
+#[test]
+fn a_restoring_cluster_is_closed_to_applications_and_services_until_its_acls_are_back() {
+    const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    const OPEN: &str = "allow.everyone.if.no.acl.found=true";
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, AUTHORIZER, OPEN]);
+    lost.weir("config set broker default min.insync.replicas=2");
+    lost.weir("acl add --allow-principal User:ann --topic payroll --operation Read");
+    lost.create_filled("t");
+    lost.create("taken", "-p 1");
+    lost.wait_for_backup(2, 0);
+    drop(lost);
+
+    let port = free_port();
+    let registry = format!("weir.registry.address=127.0.0.1:{port}");
+    let mut node = [OTHER_CLUSTER_ID, "weir.remote.restore.pending=true", &registry, AUTHORIZER, OPEN];
+    let site = Site::start(1, bucket.path(), &node);
+    site.create("taken", "-p 1");
+    let retriable = [ErrorCode::LeaderNotAvailable, ErrorCode::NotLeaderOrFollower, ErrorCode::NotController];
+    assert_eq!(errors_of_application(&site), retriable.map(|it| i64::from(it.code())));
+    assert_ne!(tests::command::weir(&site.cli.0, "produce taken -v early --timeout 1").code, 0);
+    assert_eq!(http(port, "/subjects").unwrap().0, 500);
+    site.weir("cluster restore");
+    LONG_WAIT.until("the registry serves", || http(port, "/subjects").unwrap().0 == 200);
+    assert_eq!(errors_of_application(&site), [0; 3]);
+    assert_eq!(site.cli.rows("config describe topic t -c min.insync.replicas", &["value"]), json!([["2"]]));
+    drop(site);
+
+    // Without an authorizer, the ACLs cannot come back.
+    node[0] = "cluster.id=dGhpcmQtY2x1c3Rlci1pZA";
+    let site = Site::start(1, bucket.path(), &node[..2]);
+    let source = CLUSTER_ID.trim_start_matches("cluster.id=");
+    site.cli.assert_fails(&format!("cluster restore --source {source}"), "keeps consumers and producers out");
+    assert_eq!(errors_of_application(&site)[1], i64::from(retriable[1].code()));
 }
 
 #[test]
@@ -156,7 +226,7 @@ fn the_offsets_of_share_groups_are_saved_within_the_copy_delay_and_a_point_witho
 #[test]
 fn a_damaged_backup_is_copied_again_and_lost_offsets_come_from_their_log() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let lost = without_bundles(bucket.path());
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
     lost.fill("state", 0, 2);

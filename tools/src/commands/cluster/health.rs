@@ -3,17 +3,19 @@
 mod problems;
 
 use admin::cluster_state::{self, ClusterState};
+use admin::configs::{Entity, EntityKind, describe_configs};
 use admin::deliveries;
 use admin::mirrors::pair;
 use admin::reassignments::additions::Additions;
 use admin::{AdminError, Client, ErrorKind, balancer, each_broker, quorum};
-use futures_util::future::join5;
+use futures_util::future::{join, join5};
 use metadata::pair::Phase;
 use protocol::messages::DescribeClusterRequest;
 use protocol::messages::describe_cluster_response::Problem;
 use protocol::problems::Finding;
 
 use self::problems::Problems;
+use crate::commands::restore::PENDING;
 use crate::output::{Output, tables};
 
 /// A row names at most this many objects.
@@ -71,7 +73,8 @@ pub(super) async fn run(client: &Client) -> Result<Output, String> {
     // Each of these may wait for a node that hangs.
     let all =
         join5(controllers(client), reported(client), deliveries(client), balancer(client), role(client));
-    let (controllers, reported, deliveries, balancer, role) = Box::pin(all).await;
+    let ((controllers, reported, deliveries, balancer, role), restore) =
+        Box::pin(join(all, restore(client))).await;
     checks.insert(0, ("controllers", controllers.unwrap_or_else(unknown)));
     let (mut reports, silent) = reported.unwrap_or_else(|error| (Vec::new(), Some(unknown(error))));
     checks.extend(silent.map(|result| ("connections", result)));
@@ -88,6 +91,7 @@ pub(super) async fn run(client: &Client) -> Result<Output, String> {
         }
     }
     checks.extend(role.map(|result| ("pair", result)));
+    checks.extend(restore.map(|result| ("restore", result)));
     let problems = Problems::new(&reports);
     for (name, result) in problems.checks() {
         match checks.iter_mut().find(|(other, _)| *other == name) {
@@ -173,6 +177,18 @@ async fn deliveries(client: &Client) -> Result<(String, Vec<Finding>), AdminErro
 async fn balancer(client: &Client) -> Result<(String, Vec<Finding>), AdminError> {
     let status = balancer::status(&client.with_timeout(client.timeout)).await?;
     Ok((status.summary(), status.findings()))
+}
+
+/// None unless the cluster waits for a restore.
+async fn restore(client: &Client) -> Option<CheckResult> {
+    let broker =
+        Entity { kind: EntityKind::Broker, name: client.cluster.view().brokers.keys().next()?.to_string() };
+    let client = client.with_timeout(client.timeout);
+    let pending = describe_configs(&client, &broker, &[PENDING]).await.ok()?.pop()?.configs.pop()?.value?;
+    let why = format!(
+        "the cluster is closed to applications, until `weir cluster restore` or {PENDING}=false opens it"
+    );
+    (pending.as_str() == "true").then(|| Status::Warning.because(why))
 }
 
 /// None unless the cluster reports that it belongs to a pair.

@@ -60,7 +60,6 @@ pub(crate) async fn run(
     let definitions =
         deliveries::prepare(&backup.state.deliveries, key.as_ref(), saved, time_ms, &mut remarks)?;
     let wanted = backup.state.topics.iter().map(|it| content.wanted(it)).collect::<Result<Vec<_>, _>>()?;
-    saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
 
     let (results, group_count, delivery_count);
     let mut user_count = users::count(&saved_users);
@@ -72,7 +71,8 @@ pub(crate) async fn run(
     } else {
         let is_closed = admission::close(&destination, &mut remarks).await;
         // The defaults come first: retention must not delete restored records under other ones.
-        restore_settings(client, &backup.state, &defaults, &mut remarks).await;
+        let mut required = Remarks::default();
+        restore_settings(client, &backup.state, &defaults, is_closed, &mut required).await;
         // So do deliveries, which hold back retention. A reset, however, needs the topics.
         let (later, first): (Vec<_>, Vec<_>) = definitions.iter().partition(|it| it.awaits_reset());
         let created = deliveries::create(client, &first, &mut remarks).await;
@@ -81,28 +81,28 @@ pub(crate) async fn run(
         let mut offsets = saved.groups.clone();
         deliveries::renew_offsets(client, &mut offsets, &definitions, &wanted, &results);
         let restored = (&wanted[..], &results[..]);
-        group_count = groups::restore(&destination, &offsets, restored, is_closed, &mut remarks).await;
+        group_count = groups::restore(&destination, &offsets, restored, is_closed, &mut required).await;
         delivery_count = created + deliveries::create(client, &later, &mut remarks).await;
         if let Err(why) = users::restore(client, &saved_users, &mut remarks).await {
             remarks.failure(format!("users were not restored: {why}"));
             user_count = 0;
         }
         // ACLs and quotas come last, because they may also apply to this command.
-        access::restore(client, &access, &mut remarks).await;
+        access::restore(client, &access, &mut required).await;
+        let has_topics = results.iter().all(Result::is_ok);
+        admission::finish(&destination, is_closed, (required, has_topics), &mut remarks).await;
     }
     content.note_losses(&destination, (&wanted, &results), args.dry_run, &mut remarks).await;
     let until = report::until(results.iter().flatten().flat_map(|topic| &topic.receipts));
-    let mut facts = vec![
-        ("source", backup.state.cluster_id.as_str().into()),
-        ("lineage", lineage.as_str().into()),
-        ("settings_saved", in_utc(backup.written_ms).into()),
+    let mut facts = content.origin();
+    facts.extend([
         ("restored_until", time_ms.map_or(until, |time_ms| in_utc(time_ms).into())),
         ("groups", group_count.into()),
         ("acls", access.acls.len().into()),
         ("quotas", access.quotas.len().into()),
         ("users", user_count.into()),
         ("deliveries", delivery_count.into()),
-    ];
+    ]);
     if content.is_own && time_ms.is_none() {
         facts.push(("latest_point", point::check_latest(&destination, lineage, &args, &mut remarks).await?));
     }
@@ -114,6 +114,14 @@ pub(crate) async fn run(
 }
 
 impl Content {
+    fn origin(&self) -> Vec<(&'static str, serde_json::Value)> {
+        vec![
+            ("source", self.backup.state.cluster_id.as_str().into()),
+            ("lineage", self.lineage.as_str().into()),
+            ("settings_saved", in_utc(self.backup.written_ms).into()),
+        ]
+    }
+
     /// The running cluster has its ACLs already.
     async fn check_access(&self, client: &Client, access: &Access, remarks: &mut Remarks) {
         if !self.is_own {
@@ -226,6 +234,9 @@ impl Content {
         is_dry_run: bool,
         remarks: &mut Remarks,
     ) {
+        for error in &self.groups.errors {
+            remarks.failure(format!("some group offsets are missing: {error}"));
+        }
         if self.point.is_none() {
             self.note_lost_partitions(wanted, results, is_dry_run, remarks);
         }
@@ -345,28 +356,51 @@ fn broker_defaults(state: &ClusterState, key: Option<&BackupKey>, remarks: &mut 
     defaults
 }
 
-async fn restore_settings(client: &Client, state: &ClusterState, defaults: &Settings, remarks: &mut Remarks) {
+async fn restore_settings(
+    client: &Client,
+    state: &ClusterState,
+    defaults: &Settings,
+    is_closed: bool,
+    remarks: &mut Remarks,
+) {
+    let replaced =
+        if is_closed { recorded_defaults(client).await.unwrap_or_default() } else { BTreeSet::new() };
     let defaults = (Entity { kind: EntityKind::Broker, name: "default".to_owned() }, defaults);
     let groups = state.group_configs.iter();
     let groups =
         groups.map(|(id, settings)| (Entity { kind: EntityKind::Group, name: id.clone() }, settings));
     let entities: Vec<_> = [defaults].into_iter().chain(groups).collect();
     for (entity, settings) in entities {
-        if let Err(why) = add_settings(client, &entity, settings, remarks).await {
+        if let Err(why) = add_settings(client, &entity, settings, &replaced, remarks).await {
             remarks.failure(why);
         }
     }
 }
 
-/// Sets those settings that the entity does not have yet.
+/// The cluster-wide settings that only repeat the config file. A new cluster records such values by itself.
+async fn recorded_defaults(client: &Client) -> Result<BTreeSet<String>, String> {
+    const OF_CLUSTER: i8 = DYNAMIC_SOURCES[0];
+    let id = client.metadata(Some(&[])).await?.brokers.first().ok_or("no broker is alive")?.node_id;
+    let all = described(client, &Entity { kind: EntityKind::Broker, name: id.to_string() }, &[]).await?;
+    let repeated = all.iter().filter(|it| match &it.synonyms[..] {
+        [first, next, ..] => first.source == OF_CLUSTER && first.value == next.value,
+        _ => false,
+    });
+    Ok(repeated.map(|it| it.name.to_string()).collect())
+}
+
+/// Sets those settings that the entity does not have yet, and those that are `replaced`.
 async fn add_settings(
     client: &Client,
     entity: &Entity,
     settings: &Settings,
+    replaced: &BTreeSet<String>,
     remarks: &mut Remarks,
 ) -> Result<(), String> {
     let mut present = described(client, entity, &[]).await?;
-    present.retain(|config| DYNAMIC_SOURCES.contains(&config.config_source));
+    present.retain(|config| {
+        DYNAMIC_SOURCES.contains(&config.config_source) && !replaced.contains(config.name.as_str())
+    });
     let mut changes = Vec::new();
     for (name, value) in settings.iter().filter(|(name, _)| is_restored(name)) {
         match present.iter().find(|config| config.name == *name.as_str()) {

@@ -14,7 +14,7 @@ use tiered::restore::Receipt;
 use wire::client::{CommittedOffset, NamedPartition};
 
 use super::topics::{Restored, Wanted};
-use super::{Destination, admission, report};
+use super::{Destination, report};
 
 const GROUPS_AT_ONCE: usize = 16;
 const RETRY_PACE: Duration = Duration::from_millis(125);
@@ -30,7 +30,7 @@ const HAS_MEMBERS: [ErrorCode; 4] = [
 type Topics<'a> = BTreeMap<String, (Str, &'a [Receipt])>;
 type Offsets = BTreeMap<NamedPartition, CommittedOffset>;
 
-/// Returns the number of groups that have their offsets. A cluster that `is_closed` then lets its consumers in.
+/// Returns the number of groups that have their offsets.
 pub(super) async fn restore(
     destination: &Destination,
     groups: &BTreeMap<String, SavedGroup>,
@@ -56,16 +56,12 @@ pub(super) async fn restore(
         }
     }
     let committed: Vec<_> = stream::iter(commits).buffered(GROUPS_AT_ONCE).collect().await;
-    let is_complete = committed.iter().all(Result::is_ok) && results.iter().all(Result::is_ok);
     let count = committed.iter().flatten().count();
     for result in committed {
         match result {
             Ok(kept) => kept.into_iter().for_each(|text| remarks.note(text)),
             Err(why) => remarks.failure(why),
         }
-    }
-    if is_closed {
-        admission::open(destination, is_complete, remarks).await;
     }
     count
 }
