@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::resource_kinds::denial_of;
 use metadata::{ConfigResource, Image, ResourceKind, ResourceType};
 use protocol::{ErrorCode, Str};
@@ -35,6 +36,18 @@ pub(crate) fn take_refused<T>(
     refused
 }
 
+pub(crate) const ONLY_FOR_OPERATORS: &str =
+    "weir.mirror and weir.mirror.source.id need the permission DESCRIBE_CONFIGS on the cluster.";
+
+/// Operations on the whole cluster trust the settings that attach a topic to a mirror, so the owner of a topic cannot
+/// set them. A rollback sets one, and has this permission because it reads the mirror.
+pub(crate) fn may_set_on_topic(cx: &Context, setting: &str) -> bool {
+    let is_operator = |operation| cx.allowed(operation, Resource::CLUSTER);
+    ![TOPIC_MIRROR, TOPIC_SOURCE_ID].contains(&setting)
+        || is_operator(Operation::DescribeConfigs)
+        || is_operator(Operation::ClusterAction)
+}
+
 /// One setting in an AlterConfigs or IncrementalAlterConfigs request.
 pub(crate) struct ConfigChange<'a> {
     pub(crate) name: &'a Str,
@@ -60,7 +73,13 @@ pub(crate) fn take_refused_configs<T>(
             return Some((code.code(), denial(code).or(Some(Str::from_static("Invalid config resource.")))));
         }
         let values = changes.iter().map(|it| (it.name, it.value.filter(|_| !it.is_deletion)));
-        let why = dead_letter_access::refusal(cx, image, (id.kind.0, &id.name), values)?;
+        let is_new =
+            |(name, value): &(&Str, Option<&Str>)| value.is_some() && *value != image.configs.value(id, name);
+        let mut set = values.clone().filter(is_new).map(|(name, _)| name);
+        let why = match id.kind == ResourceType::TOPIC && !set.all(|name| may_set_on_topic(cx, name)) {
+            true => Str::from_static(ONLY_FOR_OPERATORS),
+            false => dead_letter_access::refusal(cx, image, (id.kind.0, &id.name), values)?,
+        };
         Some((ErrorCode::TopicAuthorizationFailed.code(), Some(why)))
     };
     let mut refused = Vec::new();

@@ -100,7 +100,9 @@ class Mirror(Test):
         self.source.produce(self.topic, [("k", "v")])
         create = "mirror", "create", "old", "--from", client_settings(self.source), "--topics", self.topic
         self.source.weir("config", "set", "broker", "default", "log.retention.ms=-1")
-        self.assertIn("inherit retention.ms=-1", target.weir("mirror", "plan", *create[3:], env=env).output)
+        plan = target.weir("mirror", "plan", *create[3:], env=env).output
+        self.assertIn(" log.retention.ms,", plan)
+        self.assertNotIn("retention.ms of topic", plan)
         target.stop(signal.SIGTERM)
         target.start(env=env)
         self.assertIn(setting, target.weir(*create, env=env, fails=True).output)

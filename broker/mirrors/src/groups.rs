@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use coordination::group_lag;
 use coordinator::{GroupOperation, Presence, TopicPartition};
+use futures_util::{StreamExt, stream};
 use metadata::configs::Values;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::{ConfigResource, Image, Mirror, ResourceType};
@@ -29,6 +30,8 @@ use super::copying::Copying;
 use super::group_progress::LastSync;
 use super::source::{is_denied, to_message};
 use crate::error::SyncError;
+
+const GROUPS_AT_ONCE: usize = 32;
 
 /// The offsets of one group, by partition.
 pub(super) type CommittedOffsets = BTreeMap<TopicPartition, CommittedOffset>;
@@ -118,17 +121,34 @@ pub(super) async fn run(copying: Arc<Copying>) {
         let groups = groups_at_source(&copying).await;
         logging::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
         copying.groups.0.lock().retain(|group, _| groups.contains_key(group));
-        for (group, kind) in groups {
-            // Boxed because the future holds a request and its response.
-            if let Err(why) = Box::pin(copy_offsets(&copying, &group, kind)).await {
-                logging::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
-            }
-        }
+        let committed = groups.iter().filter(|(_, (kind, _))| *kind == OffsetKind::Committed);
+        let committed: Vec<_> = committed.map(|(group, (_, broker))| (group.clone(), *broker)).collect();
+        let mut read = Box::pin(copying.source.committed_offsets_of(&committed)).await;
+        // Boxed because each future holds a request and its response.
+        let copies = groups
+            .iter()
+            .map(|(group, (kind, _))| Box::pin(copy(&copying, group, *kind, read.remove(group))));
+        stream::iter(Vec::from_iter(copies)).buffer_unordered(GROUPS_AT_ONCE).count().await;
     }
 }
 
-/// The source's groups that this mirror copies and this broker coordinates.
-async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
+async fn copy(
+    copying: &Copying,
+    group: &Str,
+    kind: OffsetKind,
+    read: Option<Result<CommittedOffsets, ClusterError>>,
+) {
+    let at_source = match read {
+        Some(read) => read,
+        None => Box::pin(kind.at_source(copying, group)).await,
+    };
+    if let Err(why) = Box::pin(copy_offsets(copying, group, kind, at_source)).await {
+        logging::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
+    }
+}
+
+/// The source's groups that this mirror copies and this broker coordinates, each with its coordinator there.
+async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, (OffsetKind, i32)> {
     let mut found = BTreeMap::new();
     // A broker that leads no mirrored partition has no metadata of the source yet.
     if let Err(error) = copying.source.refresh(Some(&[])).await {
@@ -155,7 +175,7 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
                 && copying.context.groups.coordinates(&group.group_id)
                 && copying.mirror.has_group(&group.group_id)
             {
-                found.insert(group.group_id.detached(), kind);
+                found.insert(group.group_id.detached(), (kind, *id));
             }
         }
     }
@@ -189,10 +209,15 @@ enum Coverage {
     Denied,
 }
 
-async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<Coverage, SyncError> {
+async fn copy_offsets(
+    copying: &Copying,
+    group: &Str,
+    kind: OffsetKind,
+    at_source: Result<CommittedOffsets, ClusterError>,
+) -> Result<Coverage, SyncError> {
     let context = &copying.context;
     let mirror = &copying.mirror;
-    let mut committed = match kind.at_source(copying, group).await {
+    let mut committed = match at_source {
         Ok(committed) => committed,
         Err(error) if error.code().is_some_and(is_denied) => {
             logging::info!(
@@ -266,7 +291,8 @@ pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> R
             // If another broker coordinates the group, the coordinator's response reports that.
             Ok(Presence::Former | Presence::Members) | Err(_) => return Ok(()),
         }
-        let coverage = Box::pin(copy_offsets(copying, group, kind)).await;
+        let at_source = Box::pin(kind.at_source(copying, group)).await;
+        let coverage = Box::pin(copy_offsets(copying, group, kind, at_source)).await;
         let (copied, why) = match coverage {
             Ok(Coverage::All | Coverage::Denied) => {
                 copying.arrivals.forget(group);

@@ -13,6 +13,7 @@ mod export;
 mod limits;
 mod objects;
 mod positions;
+mod profile;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use host::Instant;
+use metadata::config_layers::{self, ConfigLayers};
+use metadata::mirrors::copies::{LocalCopy, is_copied};
 use metadata::mirrors::{OnDivergence, TOPIC_MIRROR, TOPIC_SOURCE_ID};
-use metadata::{ConfigResource, Image, Mirror, Topic, schema_validation};
-use protocol::config;
+use metadata::{ConfigResource, Image, Mirror, Topic};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -19,27 +20,18 @@ use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataResponse,
 };
-use protocol::{CLEANUP_POLICY, CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
+use protocol::{CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
 use replica::cluster::auto_creation;
-use tiered::backup::SCHEMAS_TOPIC;
 
 use super::copying::Copying;
 use super::validation::{TopicConfigs, ValidationFilter};
 use crate::error::SyncError;
 
-/// `ConfigResource.Type` of a topic, and `ConfigSource` of a topic-level override.
+/// `ConfigResource.Type` of a topic.
 pub(super) const TOPIC: i8 = 2;
-const SET_BY_TOPIC: i8 = 1;
 /// Kafka's `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// Settings that are specific to one cluster's brokers. Tiered storage settings are not copied either.
-const NOT_COPIED: &[&str] = &[
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-    "min.insync.replicas",
-    "unclean.leader.election.enable",
-];
 /// The maximum number of topics in one DescribeConfigs request.
 const CONFIGS_PER_REQUEST_MAX: usize = 200;
 
@@ -171,16 +163,13 @@ async fn create(
         }
         let (now, later) = rest.split_at(count);
         rest = later;
-        let names: Vec<Str> = now.iter().map(|(name, _)| (*name).clone()).collect();
+        let sizes: Vec<_> =
+            now.iter().map(|(name, topic)| ((*name).clone(), replicas(copying, image, topic))).collect();
         // Never create a topic without its configs: a compacted topic would lose records to retention.
-        let mut configs = if copying.mirror.syncs_configs {
-            configs_at_source(copying, &names, refused).await?
-        } else {
-            names.iter().map(|name| (name.clone(), required_configs(name))).collect()
-        };
+        let mut configs = wanted_configs(copying, image, &sizes, refused).await?;
         configs.iter_mut().for_each(|(name, wanted)| validation.apply(image, name, wanted));
         let copy = |(name, topic): &(&Str, &MetadataResponseTopic)| {
-            Some(copy_of(copying, topic, name, configs.get(*name)?))
+            Some(copy_of(copying, image, topic, name, configs.get(*name)?))
         };
         let topics: Vec<_> = now.iter().filter_map(copy).collect();
         if topics.is_empty() {
@@ -195,8 +184,20 @@ async fn create(
     Ok(())
 }
 
+/// The replication factor of a new copy.
+fn replicas(copying: &Copying, image: &Image, topic: &MetadataResponseTopic) -> usize {
+    let config = &copying.context.config;
+    let usual = ConfigLayers::new(image, &config.server, config.node_id).value("default.replication.factor");
+    // A partition has additional replicas while it moves.
+    let source = topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+    // A broker that is down for a moment must not lower it.
+    let brokers = image.cluster.brokers().filter(|broker| broker.takes_replicas()).count();
+    copying.mirror.replicas_of_copy(source, brokers, usual.to_string().parse().unwrap_or(1))
+}
+
 fn copy_of(
     copying: &Copying,
+    image: &Image,
     topic: &MetadataResponseTopic,
     name: &Str,
     configs: &TopicConfigs,
@@ -210,8 +211,10 @@ fn copy_of(
     CreatableTopic {
         name: name.clone(),
         num_partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
-        // Use this cluster's default, because the source may have a different number of brokers.
-        replication_factor: -1,
+        replication_factor: match copying.mirror.has_defaults_of_source {
+            true => i16::try_from(replicas(copying, image, topic)).unwrap_or(i16::MAX),
+            false => -1,
+        },
         configs: all.map(config).collect(),
         ..Default::default()
     }
@@ -283,57 +286,49 @@ async fn delete_former(
     copying.context.link.call_once(&request).await.map(drop).map_err(SyncError::from)
 }
 
-/// The config overrides of source topics. A topic that cannot be described is marked as refused and omitted.
-async fn configs_at_source(
+/// The configs for copies with these numbers of replicas. A topic that cannot be described is refused and omitted.
+async fn wanted_configs(
     copying: &Copying,
-    names: &[Str],
+    image: &Image,
+    copies: &[(Str, usize)],
     refused: &mut Refused,
 ) -> Result<BTreeMap<Str, TopicConfigs>, SyncError> {
-    let resource = |name: &Str| DescribeConfigsResource {
+    let resource = |(name, _): &(Str, usize)| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: name.clone(),
         configuration_keys: None,
         ..Default::default()
     };
     let request =
-        DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
-    let response = copying.source.call_any(&request, true).await?;
+        DescribeConfigsRequest { resources: copies.iter().map(resource).collect(), ..Default::default() };
+    let described = match copying.mirror.syncs_configs {
+        true => copying.source.call_any(&request, true).await?.results,
+        false => Vec::new(),
+    };
+    let described = described.iter().map(|topic| (&topic.resource_name, topic)).collect_map();
+    let config = &copying.context.config;
+    let defaults = config_layers::TopicConfigs::new(image, &config.server, config.node_id, "");
+    let default_of = &|name: &str| defaults.value(name).to_string();
     let mut found = BTreeMap::new();
-    for topic in response.results {
-        match ErrorCode::from_code(topic.error_code) {
-            ErrorCode::None => {
-                let set = topic
-                    .configs
-                    .into_iter()
-                    .filter(|config| config.config_source == SET_BY_TOPIC && is_copied(&config.name));
-                let set = set.filter_map(|config| Some((config.name.detached(), config.value?.detached())));
-                let all = required_configs(&topic.resource_name).into_iter().chain(set);
-                found.insert(topic.resource_name.detached(), all.collect());
-            }
-            code => {
+    for (topic, replicas) in copies {
+        let source = match described.get(topic).map(|it| (ErrorCode::from_code(it.error_code), &it.configs)) {
+            Some((ErrorCode::None, configs)) => configs.as_slice(),
+            None if !copying.mirror.syncs_configs => &[],
+            None => continue,
+            Some((code, _)) => {
                 let why = format!(
                     "cannot read the topic's configs at the source ({code}): grant DESCRIBE_CONFIGS \
                      there, or set sync.topic.configs=false"
                 );
-                refused.insert(topic.resource_name.detached(), why);
+                refused.insert(topic.detached(), why);
+                continue;
             }
-        }
+        };
+        let own = image.configs.values(&ConfigResource::topic(topic)).map(|values| &**values);
+        let copy = LocalCopy { topic, replicas: *replicas, default_of, own };
+        found.insert(topic.detached(), copying.mirror.settings_of_copy(&copy, source));
     }
     Ok(found)
-}
-
-/// The configs of a copy unless it gets others from the source. Retention must not delete schemas.
-fn required_configs(topic: &str) -> TopicConfigs {
-    let compacted = (Str::from_static(CLEANUP_POLICY), Str::from_static("compact"));
-    (topic == SCHEMAS_TOPIC).then_some(compacted).into_iter().collect_map()
-}
-
-fn is_copied(name: &str) -> bool {
-    let is_tiered = name.starts_with("remote.") || name.starts_with("local.retention.");
-    config::topic().get(name).is_some()
-        && (!name.starts_with("weir.") || schema_validation::settings().any(|setting| setting == name))
-        && !is_tiered
-        && !NOT_COPIED.contains(&name)
 }
 
 /// Applies the config overrides that were set or removed at the source.
@@ -345,8 +340,9 @@ async fn compare_configs(
     refused: &mut Refused,
 ) -> Result<(), SyncError> {
     for some in copies.chunks(CONFIGS_PER_REQUEST_MAX) {
-        let names: Vec<Str> = some.iter().map(|(_, own)| own.name.clone()).collect();
-        let wanted = configs_at_source(copying, &names, refused).await?;
+        let sizes: Vec<_> =
+            some.iter().map(|(_, own)| (own.name.clone(), own.replication_factor())).collect();
+        let wanted = wanted_configs(copying, image, &sizes, refused).await?;
         let changed = wanted.into_iter().filter_map(|(name, mut wanted)| {
             validation.apply(image, &name, &mut wanted);
             let configs = changes(image, &name, &wanted);

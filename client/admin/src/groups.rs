@@ -13,10 +13,11 @@ pub mod topology;
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
-use protocol::{InternalTopic, Str};
-use wire::client::{CommittedOffset, NamedPartition};
+use protocol::{CollectMap, InternalTopic, Str};
+use wire::client::GroupOffsets;
 
 use crate::client::Client;
 use crate::error::check_about;
@@ -72,10 +73,7 @@ impl Listed {
     }
 
     /// Reads these offsets of the group from any cluster.
-    pub async fn positions(
-        &self,
-        cluster: &Client,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, AdminError> {
+    pub async fn positions(&self, cluster: &Client) -> Result<GroupOffsets, AdminError> {
         match self.is_share() {
             true => share_offsets::read(cluster, &self.name).await.map(offsets::plain),
             false => cluster
@@ -95,6 +93,23 @@ impl Listed {
     pub fn has_members(&self) -> bool {
         self.state.as_ref().is_some_and(|state| !["Empty", "Dead"].contains(&state.as_str()))
     }
+}
+
+/// The `positions` of many groups, by name, in few round trips.
+pub async fn positions_of(
+    client: &Client,
+    groups: &[Listed],
+) -> BTreeMap<Str, Result<GroupOffsets, AdminError>> {
+    const SHARE_GROUPS_AT_ONCE: usize = 32;
+    let (shares, others): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.is_share());
+    let others: Vec<_> = others.iter().map(|it| (Str::from(it.name.as_str()), it.coordinator)).collect();
+    let read = Box::pin(client.cluster.committed_offsets_of(&others)).await;
+    let mut found = read.into_iter().map(|(name, read)| (name, read.map_err(AdminError::from))).collect_map();
+    for some in shares.chunks(SHARE_GROUPS_AT_ONCE) {
+        let reads: Vec<_> = some.iter().map(|group| group.positions(client)).collect();
+        found.extend(some.iter().map(|group| Str::from(group.name.as_str())).zip(join_all(reads).await));
+    }
+    found
 }
 
 /// The responses of all brokers to ListGroups.

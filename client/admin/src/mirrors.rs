@@ -1,5 +1,6 @@
 //! The state of mirrors, as the leaders of their copies report it.
 
+pub mod comparison;
 pub mod cutover;
 pub mod drill;
 pub mod fence;
@@ -224,7 +225,13 @@ pub async fn settings_of(
     client: &Client,
     name: &str,
 ) -> Result<BTreeMap<String, Option<String>>, AdminError> {
-    let set = configs::set_values(client, EntityKind::Mirror, name).await?;
+    let set =
+        configs::set_values(client, EntityKind::Mirror, name).await.map_err(|error| match error.kind() {
+            ErrorKind::Forbidden => {
+                error.context(|why| format!("this needs DESCRIBE_CONFIGS on the cluster: {why}"))
+            }
+            _ => error,
+        })?;
     if set.is_empty() {
         return Err(AdminError::new(ErrorKind::NotFound, format!("there is no mirror {name}"))
             .about(format!("mirror {name}"))

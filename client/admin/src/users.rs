@@ -27,7 +27,8 @@ const PASSWORD_CHARS: usize = 24;
 const LEFTOVERS_WAIT: Duration = Duration::from_secs(5);
 
 pub async fn list(client: &Client) -> Result<Vec<User>, AdminError> {
-    let response = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
+    // Both an empty list and none mean all users, but Kafka does not respond if it refuses a request without a list.
+    let response = client.call(&DescribeUserScramCredentialsRequest { users: Some(Vec::new()) }).await?;
     check("cannot list users", response.error_code, response.error_message.as_ref())?;
     Ok(response.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
 }

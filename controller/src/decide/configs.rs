@@ -34,6 +34,7 @@ const OF_WEIR_VERSION_2: [&str; 4] = [
 ];
 const OF_WEIR_VERSION_3: [&str; 4] =
     ["deleted.topics.grace.ms", "partner.wait.ms", "weir.fetch.check.crcs", "weir.remote.restore.pending"];
+const OF_WEIR_VERSION_4: [&str; 1] = [metadata::mirrors::TOPIC_DEFAULTS];
 
 /// The defaults in which Weir keeps its own state.
 const STATE_OF_CLUSTER: [&str; 2] = ["weir.remote.restore.pending", "weir.remote.storage.id"];
@@ -105,6 +106,11 @@ pub(super) fn check_creation_configs(
     }
     catalog::check(context, &ConfigResource::topic(&topic.name), &values, &Values::new())?;
     check_weir_version(context, &values, &Values::new())?;
+    // Only a standby creates copies.
+    if context.image.configs.pair().is_some_and(|pair| !pair.phase.copies()) {
+        let changes = values.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect_map();
+        super::pair::check_configs(context.image, &ConfigResource::topic(&topic.name), &changes)?;
+    }
     Ok(values)
 }
 
@@ -118,9 +124,11 @@ fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) 
         values.keys().map(Str::as_str).filter(|name| name.starts_with(balancer::SETTINGS_PREFIX));
     let of_zones = values.keys().map(Str::as_str).filter(|name| metadata::zones::is_setting(name));
     let of_3 = of_balancer.chain(of_zones).chain(OF_WEIR_VERSION_3).find(is_set);
-    let (name, level) = match (of_2, of_3) {
-        (_, Some(name)) if !features.has_weir_formats_3() => (name, 3),
-        (Some(name), _) if !features.has_weir_formats_2() => (name, 2),
+    let of_4 = OF_WEIR_VERSION_4.into_iter().find(is_set);
+    let (name, level) = match (of_2, of_3, of_4) {
+        (_, _, Some(name)) if !features.has_weir_formats_4() => (name, 4),
+        (_, Some(name), _) if !features.has_weir_formats_3() => (name, 3),
+        (Some(name), ..) if !features.has_weir_formats_2() => (name, 2),
         _ => return Ok(()),
     };
     let message = format!(

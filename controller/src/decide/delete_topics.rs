@@ -1,8 +1,11 @@
 //! DeleteTopics, by name and by id.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use metadata::{ConfigResource, Record};
+use metadata::configs::Values;
+use metadata::mirrors::{self, TOPIC_SOURCE_ID};
+use metadata::{ConfigResource, Image, Mirror, Record};
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use protocol::{ErrorCode, Str, Uuid};
@@ -78,6 +81,7 @@ pub fn delete_topics(
     }
     // A broker must never see that a topic is gone before it sees the proof.
     records.splice(..0, proofs(context, &deleted));
+    records.splice(..0, exclusions(context.image, &deleted));
     Ok(Decision { records, response: DeleteTopicsResponse { responses, ..Default::default() } })
 }
 
@@ -96,6 +100,27 @@ fn proofs(context: &Context<'_>, deleted: &[Uuid]) -> Vec<Record> {
     let added =
         deleted.iter().map(|id| configs::record(&resource, &Str::from(id.to_string()), Some(offset.clone())));
     known.into_iter().map(|(_, id)| configs::record(&resource, id, None)).chain(added).collect()
+}
+
+/// Keeps mirrors from copying a topic again that was cut over and is now deleted.
+fn exclusions(image: &Image, deleted: &[Uuid]) -> Vec<Record> {
+    let exclude = Str::from_static("topics.exclude");
+    let was_cut_over = |name: &&Str| {
+        image.configs.value(&ConfigResource::topic(name), TOPIC_SOURCE_ID).is_some()
+            && Mirror::of_topic(image, name).is_none()
+    };
+    let names = deleted.iter().filter_map(|id| Some(&image.topics.by_id(*id)?.name));
+    let names: Vec<&Str> = names.filter(was_cut_over).collect();
+    let ordinary = Mirror::all(image).into_iter().filter(|(name, _)| image.configs.pair_of(name).is_none());
+    let exclusion = |(name, values): (Str, Arc<Values>)| {
+        let mirror = Mirror::parse(&name, &values).ok()?;
+        let mut added = names.iter().copied().filter(|topic| mirror.has_topic(topic)).peekable();
+        added.peek()?;
+        let value = Str::from(mirrors::excluding(values.get(&exclude).map(Str::as_str), added));
+        configs::check_lengths([&value]).ok()?;
+        Some(configs::record(&ConfigResource::mirror(&name), &exclude, Some(value)))
+    };
+    if names.is_empty() { Vec::new() } else { ordinary.filter_map(exclusion).collect() }
 }
 
 fn result(name: Option<Str>, topic_id: Uuid, outcome: Result<(), Refusal>) -> DeletableTopicResult {

@@ -8,6 +8,7 @@ pub mod balancer;
 pub mod chunked;
 pub mod client_metrics;
 pub mod cluster;
+pub mod comparison;
 pub mod config_layers;
 pub mod configs;
 pub mod credentials;

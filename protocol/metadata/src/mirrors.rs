@@ -3,6 +3,8 @@
 //! The controller validates the resource before storing it, and brokers run the mirror. A mirrored topic names its
 //! mirror in the topic config `weir.mirror`. Only that mirror can write to the topic.
 
+pub mod copies;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub const END_FROZEN: &str = "frozen";
 pub const MIRRORING_FROM_BITS: u32 = 22;
 /// The config of a mirrored topic that holds the source topic's id, because names can be reused.
 pub const TOPIC_SOURCE_ID: &str = "weir.mirror.source.id";
+/// The setting of a mirror that selects whose defaults its copies get.
+pub const TOPIC_DEFAULTS: &str = "topic.defaults";
 /// A copy without a response of its source for this long no longer counts as caught up.
 pub const STALE_AFTER_MS: i64 = 3_000;
 /// The size limit of a compiled pattern.
@@ -78,6 +82,8 @@ pub struct Mirror {
     /// How long a standby keeps a topic that was deleted at its primary.
     pub deleted_topics_grace_ms: i64,
     pub syncs_configs: bool,
+    /// Whether copies get the replication factor and the inherited settings of their source.
+    pub has_defaults_of_source: bool,
     pub syncs_groups: bool,
     pub syncs_acls: bool,
     pub syncs_quotas: bool,
@@ -125,6 +131,7 @@ impl Mirror {
             partner_wait: u64::try_from(configs.long("partner.wait.ms")).ok().map(Duration::from_millis),
             deleted_topics_grace_ms: configs.long("deleted.topics.grace.ms"),
             syncs_configs: configs.bool("sync.topic.configs"),
+            has_defaults_of_source: configs.string(TOPIC_DEFAULTS) == "source",
             syncs_groups: configs.bool("sync.group.offsets"),
             syncs_acls: configs.bool("sync.acls"),
             syncs_quotas: configs.bool("sync.client.quotas"),
@@ -159,6 +166,14 @@ impl Mirror {
         let mirror = image.configs.value(&ConfigResource::topic(topic), TOPIC_MIRROR);
         mirror.filter(|name| !name.is_empty())
     }
+}
+
+/// The value of `topics.exclude` that also excludes `topics`.
+pub fn excluding<'a>(present: Option<&str>, topics: impl IntoIterator<Item = &'a Str>) -> String {
+    let default = config::mirror().get("topics.exclude").and_then(|it| it.default_value());
+    let present = present.map(str::to_owned).or(default.map(|it| it.to_string()));
+    let added = topics.into_iter().map(|topic| topic.replace('.', r"\."));
+    present.into_iter().filter(|it| !it.is_empty()).chain(added).collect::<Vec<_>>().join(",")
 }
 
 impl NameFilter {

@@ -20,6 +20,10 @@ pub struct Topic {
 }
 
 impl Topic {
+    pub fn replication_factor(&self) -> usize {
+        self.partition(0).map_or(1, |first| first.replicas.len() - first.removing.len())
+    }
+
     pub fn partition(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&index)
     }

@@ -20,7 +20,7 @@ mod timeout_growth;
 
 pub use cluster::{Cluster, ClusterError, ClusterOptions, Leader, PartitionView, TopicView, View};
 pub use connection::{CallError, Connection, ConnectionOptions, Pending};
-pub use coordinator::{CommittedOffset, Coordinator};
+pub use coordinator::{CommittedOffset, Coordinator, GroupOffsets};
 pub use metadata_log::{MetadataFetched, MetadataLog, MetadataLogError};
 pub use node::{Connect, Node, NodeOptions, Pool, Session, Target};
 pub use offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, MAX_TIMESTAMP, NamedPartition};

@@ -12,6 +12,7 @@ use tests::wait::{Wait, ensure};
 
 mod access;
 mod compacted;
+mod comparison;
 mod complete;
 mod cut_link;
 mod divergence;

@@ -1,5 +1,6 @@
 //! Tests what a standby gets besides records, and what a mirror reports about a possible loss.
 
+mod checks;
 mod saved;
 mod services;
 
@@ -266,6 +267,12 @@ fn secrets_need_a_permission_and_tls() {
     };
     WAIT.until("the drill passes", drill_passes);
     assert!(west.client(&ann, &["mirror", "drill", "dr"], "").code != 0);
+    east.set_user("link", "another-long-secret");
+    WAIT.until("the drill logs in again", || {
+        run(&west, "mirror drill dr").out.contains("Authentication failed")
+    });
+    east.set_user("link", "a-long-secret");
+    WAIT.until("the drill passes", drill_passes);
     run(&west, "mirror pause dr").out();
     run(&east, "user delete ann").out();
     WAIT.until("a paused standby rejects a deleted user", || !logs_in());

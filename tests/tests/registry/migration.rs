@@ -148,7 +148,9 @@ fn the_commands_report_a_registry_that_is_not_moved() {
     weir(&here, "topic delete _schemas --force").out();
     wait_for_subjects(&api, &json!(["orders-value"]));
     assert_eq!(api.get("/schemas/ids/1").ok()["schema"], r#""string""#);
-    assert!(!notes("verify old").contains("schema registry"));
+    // Without the settings of its source, the copy has a lower limit for records.
+    let verified = notes("verify old --accept-differences");
+    assert!(!verified.contains("schema registry") && verified.contains("max.message.bytes"), "{verified}");
     assert!(weir(&here, "config describe topic _schemas").out().contains("compact"));
 }
 

@@ -61,7 +61,7 @@ pub enum MirrorCommand {
     /// Undo a cutover: copy all newer records back to the source, at the same offsets
     #[command(arg = dry_run())]
     Rollback(MirrorRollbackArgs),
-    /// Compare mirrored topics with the source, batch by batch, and report the first difference
+    /// Compare this cluster with the source: the records of mirrored topics, their settings, groups, users and ACLs
     Verify(MirrorVerifyArgs),
     /// Check whether a fail-over to this standby would work now, without changing anything
     Drill {
@@ -70,8 +70,12 @@ pub enum MirrorCommand {
         /// Fail if a fail-over may lose the records of a longer time
         #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
         max_loss: Duration,
+        /// Succeed even if the replicas, the listeners or the effective settings of topics put something at risk
+        #[arg(long)]
+        accept_differences: bool,
     },
-    /// Make this standby the primary of its pair while both clusters run. No record is lost or repeated
+    /// Make this standby the primary of its pair while both clusters run. No record is lost, and idempotent producers
+    /// repeat none
     Switchover(MirrorSwitchoverArgs),
     /// Make this standby the primary of its pair because the primary is lost
     Failover(MirrorFailoverArgs),
@@ -171,6 +175,9 @@ pub struct MirrorVerifyArgs {
     /// Wait until each copy has the records that its source has now, for at most --timeout
     #[arg(long)]
     pub wait: bool,
+    /// Succeed even if a difference between the clusters puts records, durability or access at risk
+    #[arg(long)]
+    pub accept_differences: bool,
 }
 
 #[derive(Debug, Args)]
@@ -232,6 +239,9 @@ pub struct MirrorCutoverArgs {
     /// Do not wait until group offsets are copied
     #[arg(long)]
     pub without_groups: bool,
+    /// Succeed even if a difference between the clusters puts records, durability or access at risk
+    #[arg(long)]
+    pub accept_differences: bool,
 }
 
 #[derive(Debug, Args)]

@@ -23,7 +23,7 @@ use crate::output::Output;
 mod autoscale;
 mod balancer;
 mod dump_metadata;
-mod features;
+pub(super) mod features;
 mod health;
 mod hooks;
 pub(crate) mod rebalance;

@@ -8,6 +8,7 @@ use admin::client::{Client, check_code, to_message};
 use admin::configs::{self, EntityKind};
 use admin::mirrors::{self, cutover, ends, known, left_out, pair, settings_of};
 use admin::wait_limit::WaitLimit;
+use metadata::mirrors::TOPIC_DEFAULTS;
 use protocol::messages::AlterConfigsRequest;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
@@ -45,7 +46,9 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
         MirrorCommand::Create(args) => create(&client, wait_limit, args).await,
         MirrorCommand::List => list(&client).await,
         MirrorCommand::Describe { name } => describe(&client, &name).await,
-        MirrorCommand::Drill { name, max_loss } => drill::run(&client, &name, max_loss).await,
+        MirrorCommand::Drill { name, max_loss, accept_differences } => {
+            drill::run(&client, &name, max_loss, accept_differences).await
+        }
         MirrorCommand::Pause { name } => {
             let output = set_paused(&client, name.clone(), true).await?;
             if !client.is_dry_run {
@@ -94,7 +97,7 @@ async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) 
             "mirror {name} already exists; change it with `weir config set mirror {name} topics=...`"
         ));
     }
-    let changes = settings(&args)?;
+    let changes = settings(client, &args).await?;
     let changes: Vec<(&str, Option<&str>)> =
         changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
     configs::change(client, EntityKind::Mirror, &name, &changes).await?;
@@ -115,8 +118,13 @@ async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) 
 }
 
 /// Builds the mirror's settings from the client properties file and the command line.
-fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String> {
-    settings_from(&args.from, args)
+async fn settings(client: &Client, args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String> {
+    let mut settings = settings_from(&args.from, args)?;
+    // Set explicitly, so that earlier mirrors keep their rules. Releases before this level do not know the setting.
+    if !args.standby && super::cluster::features::weir_version(client).await? >= 4 {
+        settings.entry(TOPIC_DEFAULTS.to_owned()).or_insert_with(|| "source".to_owned());
+    }
+    Ok(settings)
 }
 
 fn settings_from(file: &Path, args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String> {
@@ -303,13 +311,23 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
 }
 
 async fn cut_over(client: &Client, wait_limit: WaitLimit, args: MirrorCutoverArgs) -> Result<Output, String> {
-    let MirrorCutoverArgs { name, from, topics, deny_writes, still, without_groups, .. } = args;
+    let MirrorCutoverArgs {
+        name, from, topics, deny_writes, still, without_groups, accept_differences, ..
+    } = args;
     let source = match from {
         Some(file) => Some(connect_source(client, &file).await?),
         None => None,
     };
     let still_seconds = still.map(|time| time.as_secs_f64().ceil() as u64);
-    let options = cutover::Options { name, source, topics, deny_writes, still_seconds, without_groups };
+    let options = cutover::Options {
+        name,
+        source,
+        topics,
+        deny_writes,
+        still_seconds,
+        without_groups,
+        accepts_differences: accept_differences,
+    };
     let outcome = cutover::run(client, wait_limit, options).await?;
     let facts = vec![("producers_waited_ms", outcome.waited_ms.into())];
     let mut output = Output::about("topics", facts, &["topic", "partitions", "records"]);

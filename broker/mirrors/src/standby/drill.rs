@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join;
-use metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, WEIR_VERSION};
 use metadata::pair::calls::Failure;
 use metadata::pair::objects::calls::{Check, Content, Export, Finding, ObjectCall, Profile, reply_in};
 use metadata::pair::objects::comparison::Comparison;
@@ -18,36 +17,15 @@ use replica::cluster::auto_creation;
 use wire::{Context, Operation, Resource, ResourceType};
 
 use super::limits::{secrets_obstacle, services};
+use super::profile::{self, live_brokers};
 use super::{INTERVAL, of_primary, own_state};
-use crate::source::to_message;
-use crate::{MirrorContext, Mirrors};
+use crate::MirrorContext;
+use crate::source::{self, to_message};
 
 /// A call that includes the check of the link back gets twice this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// With other values, clients would be refused after a fail-over, or records would be kept differently.
-const COMPARED_SETTINGS: [&str; 14] = [
-    "allow.everyone.if.no.acl.found",
-    "authorizer.class.name",
-    "auto.create.topics.enable",
-    "log.cleanup.policy",
-    "log.message.timestamp.type",
-    "log.retention.bytes",
-    "log.retention.hours",
-    "log.retention.minutes",
-    "log.retention.ms",
-    "message.max.bytes",
-    "remote.log.storage.system.enable",
-    "sasl.enabled.mechanisms",
-    "weir.delivery.allowed.destinations",
-    "weir.registry.compatibility.level",
-];
-
-pub(super) async fn run(
-    mirrors: &Mirrors,
-    context: &MirrorContext,
-    pair: &Pair,
-) -> Result<Vec<Finding>, Failure> {
+pub(super) async fn run(context: &MirrorContext, pair: &Pair) -> Result<Vec<Finding>, Failure> {
     if pair.phase != Phase::Standby {
         return Err(Failure::Refused(format!(
             "a drill runs at a standby, and this cluster is in state {}",
@@ -56,8 +34,9 @@ pub(super) async fn run(
     }
     let image = context.metadata.applied();
     let mirror = pair.parse_mirror(&image)?;
-    let profile = call(mirrors, context, ObjectCall::Profile { with_link_back: true }, 2 * CALL_TIMEOUT);
-    let (profile, mut findings) = join(profile, check_objects(mirrors, context, &mirror)).await;
+    let profile = call(context, ObjectCall::Profile { with_link_back: true }, 2 * CALL_TIMEOUT);
+    let (profile, content) = join(profile, content_at_primary(context)).await;
+    let mut findings = check_objects(context, &mirror, &content).await;
     let mut capacity = replica_problems(context, &image);
     let mut size = format!("{} live broker(s)", live_brokers(&image));
     match profile.and_then(|response| of_primary::<Profile>(context, reply_in(&response))) {
@@ -66,12 +45,9 @@ pub(super) async fn run(
             if live_brokers(&image) < primary.brokers {
                 capacity.push(format!("the standby has only {size}"));
             }
-            let differences = differences(&settings(context, &image), &primary.settings);
             findings
                 .extend(Check::Link.findings(Vec::new(), format!("cluster {} is the primary", pair.partner)));
-            findings.extend(
-                Check::Settings.findings(differences, "those that clients depend on are equal".to_owned()),
-            );
+            findings.extend(profile::check(context, &mirror, &primary, content.as_ref().ok()));
             findings.extend(
                 Check::Credentials
                     .findings(primary.link_problems, "the links work in both directions".to_owned()),
@@ -83,13 +59,14 @@ pub(super) async fn run(
     Ok(findings)
 }
 
+/// Logs in again, because open connections outlast a changed password or certificate.
 async fn call(
-    mirrors: &Mirrors,
     context: &MirrorContext,
     call: ObjectCall,
     limit: Duration,
 ) -> Result<DescribeClusterResponse, Failure> {
-    let link = mirrors.partner_link().ok_or_else(|| mirrors.link_failure().unwrap_or(Failure::Outdated))?;
+    let mirror = own_state(context)?.parse_mirror(&context.metadata.applied())?;
+    let link = source::client(context, &mirror).map_err(|error| Failure::Refused(error.to_string()))?;
     let request = call.request();
     match context.host.clock().timeout(limit, Box::pin(link.call_any(&request, true))).await {
         Ok(response) => response.map_err(|error| Failure::Unavailable(to_message(&error))),
@@ -97,14 +74,18 @@ async fn call(
     }
 }
 
-async fn content_at_primary(mirrors: &Mirrors, context: &MirrorContext) -> Result<Content, Failure> {
-    let response = call(mirrors, context, ObjectCall::Export { known_digest: None }, CALL_TIMEOUT).await?;
+async fn content_at_primary(context: &MirrorContext) -> Result<Content, Failure> {
+    let response = call(context, ObjectCall::Export { known_digest: None }, CALL_TIMEOUT).await?;
     of_primary::<Export>(context, reply_in(&response))?.content.ok_or(Failure::Unsupported)
 }
 
-async fn check_objects(mirrors: &Mirrors, context: &MirrorContext, mirror: &Mirror) -> Vec<Finding> {
+async fn check_objects(
+    context: &MirrorContext,
+    mirror: &Mirror,
+    primary: &Result<Content, Failure>,
+) -> Vec<Finding> {
     let describe = |(key, why): (Key, String)| format!("{key} is not copied: {why}");
-    let primary = match content_at_primary(mirrors, context).await {
+    let primary = match primary {
         Ok(content) => content,
         Err(why) => {
             let mut problems = vec![format!("cannot compare them: {why}")];
@@ -112,16 +93,16 @@ async fn check_objects(mirrors: &Mirrors, context: &MirrorContext, mirror: &Mirr
             return Check::Objects.findings(problems, String::new());
         }
     };
-    let mut missing = missing_objects(context, mirror, &primary);
+    let mut missing = missing_objects(context, mirror, primary);
     if !missing.is_empty() {
         // A change that the next pass copies is no problem.
         context.host.clock().sleep(2 * INTERVAL).await;
-        missing = missing_objects(context, mirror, &primary)
+        missing = missing_objects(context, mirror, primary)
             .into_iter()
             .filter(|(key, _)| missing.contains_key(key))
             .collect();
     }
-    let summary = summary(&context.metadata.applied(), mirror, &primary);
+    let summary = summary(&context.metadata.applied(), mirror, primary);
     Check::Objects.findings(missing.into_iter().map(describe).collect(), summary)
 }
 
@@ -151,10 +132,6 @@ fn summary(image: &Image, mirror: &Mirror, primary: &Content) -> String {
     }
 }
 
-fn live_brokers(image: &Image) -> usize {
-    image.cluster.brokers().filter(|broker| broker.is_active()).count()
-}
-
 fn replica_problems(context: &MirrorContext, image: &Image) -> Vec<String> {
     let mut problems = Vec::new();
     for topic in image.topics.iter() {
@@ -175,38 +152,8 @@ fn replica_problems(context: &MirrorContext, image: &Image) -> Vec<String> {
     problems
 }
 
-fn settings(context: &MirrorContext, image: &Image) -> BTreeMap<String, String> {
-    let server = &context.config.server;
-    let values = COMPARED_SETTINGS.map(|name| match image.configs.of_broker(context.config.node_id, name) {
-        Some((value, _)) => (name, value.to_string()),
-        None => (name, server.value(name).to_string()),
-    });
-    let features = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, WEIR_VERSION]
-        .map(|name| (name, image.features.level(name).to_string()));
-    let ports = [
-        ("weir.registry.address", services(context, image).has_registry),
-        ("weir.aws.address", !server.string("weir.aws.address").is_empty()),
-    ];
-    let ports = ports.map(|(name, is_set)| (name, if is_set { "set" } else { "not set" }.to_owned()));
-    values
-        .into_iter()
-        .chain(features)
-        .chain(ports)
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect_map()
-}
-
-fn differences(own: &BTreeMap<String, String>, primary: &BTreeMap<String, String>) -> Vec<String> {
-    let difference = |(name, here): (&String, &String)| {
-        let there = primary.get(name).filter(|there| *there != here)?;
-        Some(format!("{name} is {here:?} at the standby and {there:?} at the primary"))
-    };
-    own.iter().filter_map(difference).collect()
-}
-
 /// Describes this cluster to its partner, whose link is the caller.
-pub(super) async fn profile(
-    mirrors: &Mirrors,
+pub(super) async fn describe(
     context: &MirrorContext,
     cx: &Context,
     with_link_back: bool,
@@ -219,8 +166,7 @@ pub(super) async fn profile(
     }
     link_problems.iter_mut().for_each(|it| *it = format!("the link to cluster {}: {it}", pair.cluster));
     if with_link_back {
-        let response =
-            call(mirrors, context, ObjectCall::Profile { with_link_back: false }, CALL_TIMEOUT).await;
+        let response = call(context, ObjectCall::Profile { with_link_back: false }, CALL_TIMEOUT).await;
         match response.and_then(|response| reply_in::<Profile>(&response)) {
             Ok((other, back)) if pair.is_partner(&other) => link_problems.extend(back.link_problems),
             Ok((other, _)) => {
@@ -229,7 +175,7 @@ pub(super) async fn profile(
             Err(why) => link_problems.push(format!("the link from the primary to the standby fails: {why}")),
         }
     }
-    Ok(Profile { brokers: live_brokers(&image), settings: settings(context, &image), link_problems })
+    Ok(Profile { link_problems, ..profile::of(context, &image) })
 }
 
 fn missing_permissions(cx: &Context, image: &Image, pair: &Pair) -> Result<Vec<String>, Failure> {

@@ -45,9 +45,9 @@ impl Mirrors {
                 encode_reply(Ok((state, positions::export(context, &shards).await)))
             }
             ObjectCall::Profile { with_link_back } => {
-                encode_reply(Ok((state, drill::profile(self, context, cx, with_link_back).await?)))
+                encode_reply(Ok((state, drill::describe(context, cx, with_link_back).await?)))
             }
-            ObjectCall::Drill => encode_reply(Ok((state, drill::run(self, context, pair).await?))),
+            ObjectCall::Drill => encode_reply(Ok((state, drill::run(context, pair).await?))),
             ObjectCall::HasDeleted(id) => encode_reply(Ok((
                 state,
                 image.configs.value(&ConfigResource::deleted_topics(), &id).is_some(),

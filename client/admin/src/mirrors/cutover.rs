@@ -23,6 +23,7 @@ use metadata::mirrors::{END_FROZEN, TOPIC_END, TOPIC_MIRROR};
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::NamedPartition;
 
+use super::comparison::{self, Scope, Sides};
 use super::groups;
 use super::transactions::{self, Producers};
 use super::{
@@ -54,6 +55,8 @@ pub struct Options {
     pub deny_writes: bool,
     pub still_seconds: Option<u64>,
     pub without_groups: bool,
+    /// Cut over even if a difference of the clusters puts records, durability or access at risk.
+    pub accepts_differences: bool,
 }
 
 pub struct Outcome {
@@ -88,10 +91,14 @@ pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Re
     let options = Options { source: options.source.as_ref().map(Client::reconnecting), ..options };
     let clock = client.host.clock();
     let mut cutover = Cutover::new(client, &options, wait_limit.deadline(clock.now())).await?;
+    let is_decided = !client.is_dry_run && cutover.is_decided().await?;
+    if !is_decided {
+        Box::pin(cutover.compare()).await?;
+    }
     if client.is_dry_run {
         return cutover.preview().await;
     }
-    let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };
+    let checked = if is_decided { Ok(clock.now()) } else { cutover.stop_copying().await };
     let begun = match checked {
         Ok(begun) => begun,
         Err(error) => {
@@ -157,6 +164,23 @@ impl<'a> Cutover<'a> {
         }
         let is_all = known.partitions(&options.name, &[])? == partitions;
         Ok(Cutover { client, is_all, options, deadline, source, partitions, topics, producers: None, notes })
+    }
+
+    /// Fails if clients would lose something by the move. The cut-over waits for the groups later.
+    async fn compare(&mut self) -> Result<(), AdminError> {
+        let Some((source, mirror)) = &self.source else { return Ok(()) };
+        let scope = Scope { topics: &self.topics, has_contents: true, groups_of: None };
+        let found = comparison::of_copies(self.client, source, scope, Some(mirror)).await?;
+        let failures = found.failures(Sides::MIRROR);
+        if !failures.is_empty() && !self.options.accepts_differences {
+            let error = AdminError::new(
+                ErrorKind::Conflict,
+                format!("nothing was cut over: {}", failures.join("; ")),
+            );
+            return Err(error.with_advice(&format!("; {}", comparison::remedy(&found, Some(mirror)))));
+        }
+        self.notes.extend(failures.into_iter().chain(found.notes(Sides::MIRROR)));
+        Ok(())
     }
 
     /// The result of a dry run, which waits for nothing.

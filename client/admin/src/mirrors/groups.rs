@@ -25,44 +25,43 @@ pub(super) async fn await_copied(
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
 ) -> Result<Vec<String>, AdminError> {
-    let here = all_groups(client).await?;
-    let mut groups = all_groups(source).await?;
-    groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
+    let mut open = all_groups(source).await?;
+    open.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
     let deadline = WaitLimit { timeout: Some(GROUPS_WITHIN) }.deadline(clock.now());
-    let mut notes = groups::settings::missing_here(client, source, &groups).await;
-    for listed in groups {
-        let group = Str::from(listed.name.as_str());
-        let has_moved = match here.binary_search_by(|local| local.name.cmp(&listed.name)) {
-            Ok(index) => has_had_members(client, &here[index]).await?,
-            Err(_) => false,
-        };
-        loop {
-            let begun = clock.now();
+    let mut notes = groups::settings::missing_here(client, source, &open).await;
+    loop {
+        let begun = clock.now();
+        let mut there = groups::positions_of(source, &open).await;
+        let mut local = all_groups(client).await?;
+        local.retain(|group| group.has_positions() && there.contains_key(group.name.as_str()));
+        let mut here = groups::positions_of(client, &local).await;
+        let mut behind = Vec::new();
+        for listed in std::mem::take(&mut open) {
+            let group = Str::from(listed.name.as_str());
             let mut there = match listed.is_share() {
                 true => groups::offsets::plain(source.cluster.share_starts(&group).await?),
-                false => listed.positions(source).await?,
+                false => there.remove(&group).transpose()?.unwrap_or_default(),
             };
             there.retain(|(topic, _), _| topics.contains(topic));
-            if there.is_empty() {
-                break;
-            }
-            let here = listed.positions(client).await?;
-            let Some(difference) = GroupDifference::of(&there, &here) else { break };
+            let here = here.remove(&group).filter(|_| !there.is_empty()).transpose()?.unwrap_or_default();
+            let Some(difference) = GroupDifference::of(&there, &here) else { continue };
+            let has_moved = match local.binary_search_by(|local| local.name.cmp(&listed.name)) {
+                Ok(index) => has_had_members(client, &local[index]).await?,
+                Err(_) => false,
+            };
             if has_moved {
                 notes.extend(difference.note(&group));
-                break;
+                continue;
             }
-            if !deadline.pause(clock, clock.now() - begun).await {
-                // A client that assigns its partitions itself commits without being a member.
-                match difference.here > difference.there {
-                    true => break,
-                    false => return Err(difference.obstacle(&group)),
-                }
-            }
+            // A client that assigns its partitions itself commits without being a member.
+            behind.extend((difference.here < difference.there).then(|| difference.obstacle(&group)));
+            open.push(listed);
+        }
+        if open.is_empty() || !deadline.pause(clock, clock.now() - begun).await {
+            return behind.into_iter().next().map_or(Ok(notes), Err);
         }
     }
-    Ok(notes)
 }
 
 /// Waits while a broker does not respond or a coordinator is loading.

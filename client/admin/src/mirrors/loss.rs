@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use metadata::mirrors::STALE_AFTER_MS;
+use metadata::mirrors::{STALE_AFTER_MS, excluding};
 use protocol::Str;
 use wire::client::NamedPartition;
 
@@ -110,11 +110,7 @@ pub(super) async fn leave_source(
 ) -> String {
     let changed = async {
         let settings = settings_of(client, name).await?;
-        let default = protocol::config::mirror().get("topics.exclude").and_then(|it| it.default_value());
-        let excluded = settings.get("topics.exclude").cloned().flatten().or(default.map(|it| it.to_string()));
-        let added = topics.iter().map(|topic| topic.replace('.', r"\."));
-        let excluded =
-            excluded.into_iter().filter(|it| !it.is_empty()).chain(added).collect::<Vec<_>>().join(",");
+        let excluded = excluding(settings.get("topics.exclude").and_then(Option::as_deref), topics);
         let stop =
             if is_all { ("paused", Some("true")) } else { ("topics.exclude", Some(excluded.as_str())) };
         let changes = [stop, ("sync.acls", Some("false")), ("sync.client.quotas", Some("false"))];

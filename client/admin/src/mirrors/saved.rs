@@ -13,7 +13,7 @@ use ::client::consumer::data_batches;
 use ::client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
 use futures_util::FutureExt;
 use metadata::pair::is_saved_topic;
-use protocol::batch::{Batch, BatchError, Compression, Record};
+use protocol::batch::{Batch, BatchError, Record};
 use protocol::{Str, bounds};
 use wire::client::saved::SAVED_HEADER;
 pub use wire::client::saved::{Origin, Status};
@@ -172,7 +172,6 @@ pub async fn replay(client: &Client, is_selected: impl Fn(&Origin) -> bool) -> R
     };
     let options = ProducerOptions {
         transaction: Some(transaction),
-        compression: Compression::Lz4,
         batch_bytes: BATCH_BYTES,
         ..ProducerOptions::default()
     };

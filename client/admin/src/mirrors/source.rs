@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
+use metadata::ownership::SCHEMAS_TOPIC;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{CollectMap, ErrorCode, Str};
 
@@ -19,8 +20,6 @@ use crate::wait_limit::{Deadline, WaitLimit};
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
-/// The topic of a schema registry.
-const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Whether a mirror copies a topic of its source.
 pub fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {

@@ -76,7 +76,10 @@ pub(super) fn check_no_own_topics(context: &Context<'_>, pair: &Pair) -> Result<
 pub(super) fn check_no_other_mirror(image: &Image, pair: &Pair) -> Result<(), Failure> {
     let mirror = pair.parse_mirror(image)?;
     for topic in image.topics.iter().filter(|topic| mirror.pairs_topic(image, &topic.name)) {
-        if let Some(other) = Mirror::of_topic(image, &topic.name) {
+        let is_other = |name: &&Str| {
+            name.as_str() != pair.mirror && image.configs.values(&ConfigResource::mirror(name)).is_some()
+        };
+        if let Some(other) = Mirror::of_topic(image, &topic.name).filter(is_other) {
             return Err(Failure::Refused(format!(
                 "mirror {other} writes topic {} in the primary: cut it over first",
                 topic.name

@@ -76,7 +76,7 @@ pub(super) fn change(
         (_, None) => Ok(Vec::new()),
         (Some(_), Some(_)) if is_deleted => Err(refusal(
             "it was deleted and created again at the primary, and the standby keeps the former topic for \
-             deleted.topics.grace.ms: delete that topic at the standby",
+             deleted.topics.grace.ms: run `weir topic delete` at the standby",
         )),
         (Some(_), Some(_)) => Err(refusal(
             "the standby has a topic of this name that is not a copy: delete it or add it to topics.exclude",

@@ -221,11 +221,10 @@ pub fn of(image: &Image) -> Objects {
 }
 
 fn shape(topic: &Topic) -> Fields {
-    let replicas = topic.partition(0).map_or(1, |first| first.replicas.len() - first.removing.len());
     Fields::from([
         (TOPIC_ID.to_owned(), topic.id.to_string()),
         (PARTITIONS.to_owned(), topic.partition_count().to_string()),
-        (REPLICAS.to_owned(), replicas.to_string()),
+        (REPLICAS.to_owned(), topic.replication_factor().to_string()),
     ])
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use host::Mutex;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::messages::{FindCoordinatorRequest, OffsetFetchRequest};
 use protocol::{ApiKey, ErrorCode, Request, Str};
 
@@ -33,6 +35,8 @@ impl KeyType {
 const OFFSET_FETCH_OF_GROUPS_FROM: i16 = 8;
 /// Up to this version, topics are identified by name.
 const OFFSET_FETCH_BY_NAMES_TO: i16 = 9;
+const GROUPS_PER_REQUEST_MAX: usize = 500;
+const GROUPS_AT_ONCE: usize = 64;
 
 /// A coordinator completes the previous transaction within milliseconds.
 const TRANSACTION_RETRY_WAIT_MIN: Duration = Duration::from_millis(2);
@@ -118,20 +122,59 @@ pub struct CommittedOffset {
     pub metadata: Str,
 }
 
+pub type GroupOffsets = BTreeMap<NamedPartition, CommittedOffset>;
+
 impl Cluster {
     /// Every offset that a group has committed.
-    pub async fn committed_offsets(
-        &self,
-        group: &Str,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+    pub async fn committed_offsets(&self, group: &Str) -> Result<GroupOffsets, ClusterError> {
         self.committed_offsets_with(group, false).await
     }
 
-    /// Like `committed_offsets`, for a caller that acts on them. A coordinator of Weir proves that it was not replaced.
-    pub async fn confirmed_offsets(
+    /// Like `committed_offsets`, for many groups, each with the id of the broker that has listed it. Their number adds
+    /// few round trips.
+    pub async fn committed_offsets_of(
         &self,
-        group: &Str,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+        groups: &[(Str, i32)],
+    ) -> BTreeMap<Str, Result<GroupOffsets, ClusterError>> {
+        let mut by_broker: BTreeMap<i32, Vec<&Str>> = BTreeMap::new();
+        groups.iter().for_each(|(group, broker)| by_broker.entry(*broker).or_default().push(group));
+        let mut found = BTreeMap::new();
+        for (broker, groups) in by_broker {
+            for some in groups.chunks(GROUPS_PER_REQUEST_MAX) {
+                let Some(read) = self.read_batch(broker, some).await else { break };
+                found.extend(read.into_iter().map(|(group, offsets)| (group, Ok(offsets))));
+            }
+        }
+        // The others have moved or failed, or their broker is older than Kafka 3.0.
+        let others = groups.iter().filter(|(group, _)| !found.contains_key(group));
+        let reads: Vec<_> = others.map(|(group, _)| Box::pin(self.named_offsets(group))).collect();
+        found.extend(stream::iter(reads).buffer_unordered(GROUPS_AT_ONCE).collect::<Vec<_>>().await);
+        found
+    }
+
+    async fn named_offsets(&self, group: &Str) -> (Str, Result<GroupOffsets, ClusterError>) {
+        (group.clone(), self.committed_offsets(group).await)
+    }
+
+    /// Leaves out the groups that have an error.
+    async fn read_batch(&self, broker: i32, groups: &[&Str]) -> Option<Vec<(Str, GroupOffsets)>> {
+        let session = self.broker(broker)?.session().await.ok()?;
+        session.version(ApiKey::OffsetFetch).ok().filter(|it| *it >= OFFSET_FETCH_OF_GROUPS_FROM)?;
+        let wanted = |id: &&Str| OffsetFetchRequestGroup {
+            group_id: (*id).clone(),
+            topics: None,
+            ..Default::default()
+        };
+        let request =
+            OffsetFetchRequest { groups: groups.iter().map(wanted).collect(), ..Default::default() };
+        let response = session.call_up_to(OFFSET_FETCH_BY_NAMES_TO, &request).await.ok()?;
+        let read =
+            response.groups.iter().filter_map(|it| Some((it.group_id.detached(), offsets_in(it).ok()?)));
+        Some(read.collect())
+    }
+
+    /// Like `committed_offsets`, for a caller that acts on them. A coordinator of Weir proves that it was not replaced.
+    pub async fn confirmed_offsets(&self, group: &Str) -> Result<GroupOffsets, ClusterError> {
         self.committed_offsets_with(group, true).await
     }
 
@@ -139,7 +182,7 @@ impl Cluster {
         &self,
         group: &Str,
         confirms: bool,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+    ) -> Result<GroupOffsets, ClusterError> {
         let attempt = |node| Cluster::committed_offsets_once(node, group, confirms);
         Ok(Coordinator::of_group(self, group).with_retries(attempt).await?.1)
     }
@@ -148,7 +191,7 @@ impl Cluster {
         node: Node,
         group: &Str,
         confirms: bool,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+    ) -> Result<GroupOffsets, ClusterError> {
         let session = node.session().await?;
         let request = if session.version(ApiKey::OffsetFetch)? < OFFSET_FETCH_OF_GROUPS_FROM {
             OffsetFetchRequest { group_id: group.clone(), topics: None, ..Default::default() }
@@ -166,18 +209,13 @@ impl Cluster {
             OffsetFetchRequest { groups: vec![wanted], ..Default::default() }
         };
         let response = session.call_up_to(OFFSET_FETCH_BY_NAMES_TO, &request).await?;
+        if let Some(group) = response.groups.first() {
+            return offsets_in(group);
+        }
         let refused = |what: String, code| ClusterError::check(|| what, code, None);
-        let code = response.groups.first().map_or(response.error_code, |group| group.error_code);
-        refused(format!("group {group}"), code)?;
+        refused(format!("group {group}"), response.error_code)?;
         let mut found = BTreeMap::new();
         for topic in &response.topics {
-            for p in &topic.partitions {
-                refused(format!("{}-{}", topic.name, p.partition_index), p.error_code)?;
-                let committed = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
-                note(&mut found, &topic.name, p.partition_index, committed);
-            }
-        }
-        for topic in response.groups.iter().flat_map(|group| &group.topics) {
             for p in &topic.partitions {
                 refused(format!("{}-{}", topic.name, p.partition_index), p.error_code)?;
                 let committed = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
@@ -254,9 +292,22 @@ impl Cluster {
     }
 }
 
+fn offsets_in(group: &OffsetFetchResponseGroup) -> Result<GroupOffsets, ClusterError> {
+    ClusterError::check(|| format!("group {}", group.group_id), group.error_code, None)?;
+    let mut found = BTreeMap::new();
+    for topic in &group.topics {
+        for p in &topic.partitions {
+            ClusterError::check(|| format!("{}-{}", topic.name, p.partition_index), p.error_code, None)?;
+            let committed = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
+            note(&mut found, &topic.name, p.partition_index, committed);
+        }
+    }
+    Ok(found)
+}
+
 /// Adds an offset to `found`. A negative value means that no offset is committed.
 fn note(
-    found: &mut BTreeMap<NamedPartition, CommittedOffset>,
+    found: &mut GroupOffsets,
     topic: &Str,
     partition: i32,
     (offset, leader_epoch, metadata): (i64, i32, Option<&Str>),

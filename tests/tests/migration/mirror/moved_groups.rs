@@ -72,8 +72,9 @@ fn producers_on_the_target_continue_while_writes_to_the_source_are_denied() {
     let (written, done) = std::thread::scope(|scope| {
         let mut written = 3;
         (0..written).for_each(|_| drop(write(&here).out()));
-        let cutover =
-            scope.spawn(|| weir(&here, &["mirror", "cutover", "m", "--from", &from, "--deny-writes"]));
+        let cutover = scope.spawn(|| {
+            weir(&here, &["mirror", "cutover", "m", "--from", &from, "--deny-writes", "--accept-differences"])
+        });
         while !cutover.is_finished() {
             let output = write(&here);
             assert_eq!(output.code, 0, "record {written}: {}", output.err);

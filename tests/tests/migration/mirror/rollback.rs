@@ -134,7 +134,7 @@ fn a_fence_keeps_producers_out_of_the_source_until_a_rollback_that_was_interrupt
     let open = cutover();
     assert!(open.code != 0 && open.err.contains("would also block reads"), "{}", open.err);
     let all = ["acl", "add", "--allow-principal", "User:*", "--operation", "all", "--topic", "orders"];
-    weir(&there, &all).out();
+    [&there, &here].iter().for_each(|cluster| drop(weir(cluster, &all).out()));
     // The cut-over denies a producer that is still writing, and copies all of its acknowledged records.
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {

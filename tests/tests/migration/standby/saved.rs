@@ -50,6 +50,9 @@ fn a_replay_fits_records_into_the_size_and_timestamp_limits_of_their_topics() {
     for (topic, value) in &records {
         west.await_text(&format!("consume {topic} -f earliest -e"), value, true);
     }
+    let log = std::fs::read(west.node.data().join("recent-0/00000000000000000000.log")).unwrap();
+    let mut batches = protocol::batch::batches(log.into()).map(Result::unwrap);
+    assert!(batches.all(|batch| batch.to_bytes()[22] & 7 == 0), "the producers used no codec");
     west.await_text("consume recent -f earliest -e --format %v=%h{weir.timestamp},", "old=1234,new=", true);
 }
 

@@ -26,6 +26,14 @@ pub(super) async fn run(client: &Client, command: Option<FeaturesCommand>) -> Re
     }
 }
 
+pub(in crate::commands) async fn weir_version(client: &Client) -> Result<i16, String> {
+    let levels = versions_of_any(client).await?.finalized_features;
+    Ok(levels
+        .iter()
+        .find(|it| it.name == *metadata::features::WEIR_VERSION)
+        .map_or(0, |it| it.max_version_level))
+}
+
 /// The metadata lists a frozen broker until its session expires.
 async fn versions_of_any(client: &Client) -> Result<ApiVersionsResponse, String> {
     let mut failure = "no broker is alive".to_owned();

@@ -7,8 +7,14 @@ use admin::mirrors::drill;
 
 use crate::output::Output;
 
-pub(super) async fn run(client: &Client, name: &str, loss_max: Duration) -> Result<Output, String> {
-    let drill = drill::run(client, name, loss_max).await?;
+pub(super) async fn run(
+    client: &Client,
+    name: &str,
+    loss_max: Duration,
+    accepts_differences: bool,
+) -> Result<Output, String> {
+    let mut drill = drill::run(client, name, loss_max).await?;
+    drill.findings.iter_mut().for_each(|it| it.is_problem &= !(accepts_differences && it.can_be_accepted));
     let problems = drill.findings.iter().filter(|finding| finding.is_problem).count();
     let facts = vec![
         ("ready", (problems == 0).into()),

@@ -3,19 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code, to_message};
-use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
+use admin::configs::DYNAMIC_TOPIC_CONFIG;
 use admin::groups::{self, Listed};
+use admin::mirrors::comparison::{self, Comparison, Kind, Scope, Sides};
 use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
 use admin::replica_sizes::{ReplicaSize, replicas_in};
 use metadata::acls::all_entries;
+use metadata::comparison::{PARTITIONS, REPLICAS, Table, Unreadable, table};
+use metadata::mirrors::copies::LocalCopy;
 use metadata::{Mirror, schema_validation};
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
-    CreateTopicsRequest, DescribeClientQuotasRequest, DescribeLogDirsRequest,
-    DescribeUserScramCredentialsRequest, ListTransactionsRequest,
+    CreateTopicsRequest, DescribeClientQuotasRequest, DescribeLogDirsRequest, ListTransactionsRequest,
 };
-use protocol::{ApiKey, ErrorCode, Str, config};
+use protocol::{ApiKey, Str};
 use wire::client::{FetchOptions, NamedPartition};
 
 use super::{connect_source, settings};
@@ -26,8 +28,7 @@ use crate::output::Output;
 const SAMPLE_BYTES: i32 = 16 << 20;
 
 pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Output, String> {
-    let values =
-        settings(&args)?.into_iter().map(|(name, value)| (Str::from(name), Str::from(value))).collect();
+    let values = table(settings(client, &args).await?);
     let mirror = Mirror::parse("plan", &values).map_err(|error| error.to_string())?;
     let source = connect_source(client, &args.from).await?;
     let there = source.metadata(None).await?.topics;
@@ -196,15 +197,21 @@ async fn left_out(
         true => {
             vec!["after the creation, `weir mirror drill` compares the settings of both clusters".to_owned()]
         }
-        false => configs_left_out(client, source, topics).await?,
+        false => Box::pin(differences(client, source, mirror, topics)).await?,
     };
     // The notes are omitted if the user lacks the permission to describe these.
     let acls =
         source.call(&all_entries()).await.map_or(0, |a| a.resources.iter().map(|r| r.acls.len()).sum());
     let quotas = source.call(&DescribeClientQuotasRequest::default()).await;
     let quotas = quotas.map_or(0, |a| a.entries.unwrap_or_default().len());
-    let users = source.call(&DescribeUserScramCredentialsRequest { users: None }).await;
-    let users = users.map_or(0, |a| a.results.len());
+    let users = admin::users::list(source).await.map_or(0, |all| all.len());
+    let has_no_authorizer = acls > 0 && admin::acls::all_if_any(client).await.is_ok_and(|it| it.is_none());
+    if has_no_authorizer {
+        notes.push(format!(
+            "{acls} ACLs would not be copied, because this cluster has no authorizer.class.name"
+        ));
+    }
+    let acls = if has_no_authorizer { 0 } else { acls };
     if acls + quotas > 0 {
         notes.push(format!(
             "{acls} ACLs and {quotas} quotas would be copied; use --set sync.acls=false and --set sync.client.quotas=false to skip them"
@@ -220,9 +227,13 @@ async fn left_out(
         ));
     }
     let groups = groups::listed(source, &[], &[]).await?.into_iter();
-    let (copied, others): (Vec<_>, Vec<_>) =
-        groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_positions);
+    let (groups, excluded): (Vec<_>, Vec<_>) = groups.partition(|group| mirror.has_group(&group.name));
+    let (copied, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(Listed::has_positions);
     notes.push(format!("{} groups would be copied with their offsets", copied.len()));
+    if !excluded.is_empty() {
+        let names = transactions::some_of(excluded.into_iter().map(|it| it.name));
+        notes.push(format!("the settings groups and groups.exclude would leave out these groups: {names}"));
+    }
     if !is_standby {
         notes.extend(groups::settings::missing_here(client, source, &copied).await);
     }
@@ -233,39 +244,55 @@ async fn left_out(
     Ok(notes)
 }
 
-/// Notes about topic configs that would not apply in this cluster.
-async fn configs_left_out(
+/// Compares the source with the copies that the mirror would create.
+async fn differences(
     client: &Client,
     source: &Client,
+    mirror: &Mirror,
     topics: &[&MetadataResponseTopic],
 ) -> Result<Vec<String>, String> {
-    let names = topics.iter().map(|topic| topic.name.clone().unwrap_or_default());
-    let request = describe_request(EntityKind::Topic, names, &[]);
-    let mut left_out: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
-    let mut validated = Vec::new();
-    let (defaults, mut inherited) = (retention_defaults(client).await.unwrap_or_default(), BTreeSet::new());
-    for topic in source.call(&request).await?.results {
-        if ErrorCode::from_code(topic.error_code) != ErrorCode::None {
+    let names: BTreeSet<Str> = topics.iter().filter_map(|topic| topic.name.clone()).collect();
+    let scope = Scope { topics: &names, has_contents: false, groups_of: None };
+    let (there, mut here) =
+        (comparison::describe(source, scope).await?, comparison::describe(client, scope).await?);
+    let settings = comparison::settings_of_topics(source, &Vec::from_iter(names.iter().cloned())).await?;
+    let usual = new_topic(client).await.map_err(Unreadable);
+    for (topic, settings) in &settings {
+        if here.value(Kind::Topic, topic, PARTITIONS).is_some() {
             continue;
         }
-        for config in topic.configs.iter().filter(|config| config.config_source != DYNAMIC_TOPIC_CONFIG) {
-            let (name, there) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
-            inherited.extend(defaults.get(name).filter(|here| *here != there).map(|here| format!("topics inherit {name}={there} at the source, but their copies would inherit {here}; first change the default of this cluster")));
-        }
-        let set = topic.configs.iter().filter(|config| config.config_source == DYNAMIC_TOPIC_CONFIG);
+        let count = |name| there.number(Kind::Topic, topic, name).unwrap_or(1) as usize;
+        let replicas =
+            mirror.replicas_of_copy(count(REPLICAS), here.brokers, usual.as_ref().map_or(1, |it| it.0));
+        here.insert_topic(topic, count(PARTITIONS), replicas);
+        let effective = usual.clone().map(|(_, mut values)| {
+            let default_of = &|name: &str| values.get(name).map(Str::to_string).unwrap_or_default();
+            let copy = LocalCopy { topic, replicas, default_of, own: None };
+            let set = mirror.settings_of_copy(&copy, settings.as_deref().unwrap_or_default());
+            values.extend(set);
+            values
+        });
+        here.insert(Kind::TopicSetting, topic, effective);
+    }
+    let found = Comparison::of(&there, &here);
+    let sides = Sides { copy: "in the copy", ..Sides::MIRROR };
+    Ok([found.failures(sides), found.notes(sides), settings_left_out(&settings)].concat())
+}
+
+/// Notes about tiered storage and schema validation, which the comparison does not cover.
+fn settings_left_out(topics: &BTreeMap<Str, comparison::Settings>) -> Vec<String> {
+    let mut left_out: BTreeMap<&Str, Vec<&Str>> = BTreeMap::new();
+    let mut validated = Vec::new();
+    for (topic, settings) in topics {
+        let set = settings.iter().flatten().filter(|config| config.config_source == DYNAMIC_TOPIC_CONFIG);
         let is_on = |name: &str| set.clone().any(|c| c.name == *name && c.value.as_deref() == Some("true"));
-        validated.extend(schema_validation::switches().any(is_on).then(|| topic.resource_name.detached()));
-        for config in set.filter(|c| config::topic().get(&c.name).is_none() || c.name.starts_with("remote."))
-        {
-            left_out.entry(config.name.detached()).or_default().insert(topic.resource_name.detached());
+        validated.extend(schema_validation::switches().any(is_on).then_some(topic));
+        for config in set.filter(|config| config.name.starts_with("remote.")) {
+            left_out.entry(&config.name).or_default().push(topic);
         }
     }
-    let note = |(config, topics): (Str, BTreeSet<Str>)| {
-        format!(
-            "{config} has no effect in this cluster; {} topics set it, e.g. {}",
-            topics.len(),
-            topics.first().map_or("", |t| t.as_str())
-        )
+    let note = |(config, topics): (&Str, Vec<&Str>)| {
+        format!("{config} has no effect in this cluster; {} topics set it, e.g. {}", topics.len(), topics[0])
     };
     let validation = validated.first().map(|first| {
         format!(
@@ -274,18 +301,18 @@ async fn configs_left_out(
             validated.len()
         )
     });
-    Ok(left_out.into_iter().map(note).chain(validation).chain(inherited).collect())
+    left_out.into_iter().map(note).chain(validation).collect()
 }
 
-/// The rules for deleting records that a new topic would get. Nothing is created.
-async fn retention_defaults(client: &Client) -> Option<BTreeMap<String, String>> {
-    let topic = admin::topics::creatable("weir-mirror-plan", 1, 1, []);
+/// The replication factor and the settings that a new topic would get. Nothing is created.
+async fn new_topic(client: &Client) -> Result<(usize, Table), String> {
+    let topic = admin::topics::creatable("weir-mirror-plan", 1, -1, []);
     let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
-    let configs = client.call(&request).await.ok()?.topics.pop()?.configs?;
-    let rules = configs
-        .iter()
-        .filter(|it| ["retention.ms", "retention.bytes", "cleanup.policy"].contains(&it.name.as_str()));
-    rules.map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect()
+    let created = client.call(&request).await?.topics.pop().unwrap_or_default();
+    let code = if created.error_code == 0 { created.topic_config_error_code } else { created.error_code };
+    check_code("cannot read the defaults of a new topic", code, created.error_message.as_ref())?;
+    let settings = created.configs.into_iter().flatten().filter_map(|it| Some((it.name, it.value?)));
+    Ok((created.replication_factor.unsigned_abs().into(), settings.collect()))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use std::time::Duration;
 use admin::client::{Client, to_message};
 use admin::configs::{self, EntityKind};
 use admin::groups;
+use admin::mirrors::comparison::{self, Kind, Scope, Sides};
 use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
 use admin::wait_limit::{Deadline, WaitLimit};
@@ -60,11 +61,12 @@ pub(super) async fn run(
     if partitions.is_empty() || !args.topics.is_empty() && !skipped.is_empty() {
         return Err(skipped.join("; "));
     }
+    let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    let differences = Box::pin(differences(client, &source, &topics, args.topics.is_empty())).await?;
     let with_notes = |mut output: Output| {
-        output.remarks.notes.extend(skipped);
+        output.remarks.notes.extend(skipped.into_iter().chain(differences));
         output
     };
-    let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
     if client.is_dry_run {
         let there = offsets(&source, &partitions).await?;
         return Ok(with_notes(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO)));
@@ -76,6 +78,28 @@ pub(super) async fn run(
         fence::put_up(&source, &fenced).await?;
     }
     done.map(with_notes)
+}
+
+/// Names what clients have here, and will not find at the source. It never keeps a rollback from running.
+async fn differences(
+    client: &Client,
+    source: &Client,
+    topics: &BTreeSet<Str>,
+    is_all: bool,
+) -> Result<Vec<String>, String> {
+    let mut notes = Vec::new();
+    if is_all {
+        let copies = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
+        let own = client.metadata(None).await?.topics.into_iter().filter(|it| !it.is_internal);
+        let own = own.filter_map(|it| it.name).filter(|name| !copies.contains_key(name));
+        notes.extend(own.map(|name| {
+            format!("topic {name} is not rolled back, because it was created in this cluster; `weir mirror run` can copy it")
+        }));
+    }
+    let scope = Scope { topics, has_contents: true, groups_of: None };
+    let mut found = comparison::compare(client, source, scope).await?;
+    found.differences.retain(|it| it.kind != Kind::EndOffset && it.source.is_some());
+    Ok([notes, found.failures(Sides::ROLLBACK), found.notes(Sides::ROLLBACK)].concat())
 }
 
 /// Removes the topics whose partitions the source lacks, and returns a note for each.
@@ -346,10 +370,12 @@ async fn groups(
     output: &mut Output,
 ) -> Result<(), String> {
     let topic_names = source.topic_names().await?;
-    let listed = groups::listed(client, &[], &[]).await?;
-    for group in listed.iter().filter(|group| group.has_positions() && mirror.has_group(&group.name)) {
+    let mut listed = groups::listed(client, &[], &[]).await?;
+    listed.retain(|group| group.has_positions() && mirror.has_group(&group.name));
+    let mut positions = groups::positions_of(client, &listed).await;
+    for group in &listed {
         let name = &group.name;
-        let mut committed = group.positions(client).await?;
+        let mut committed = positions.remove(name.as_str()).transpose()?.unwrap_or_default();
         committed.retain(|(topic, _), _| topics.contains(topic));
         // Leader epochs differ between the clusters.
         committed.values_mut().for_each(|committed| committed.leader_epoch = -1);

@@ -60,12 +60,15 @@ pub(super) async fn missing_rejoin(client: &Client) -> Option<String> {
 
 /// The advertised addresses of a broker that have this protocol. None if its settings do not show them.
 async fn addresses_with(client: &Client, broker: i32, protocol: &str) -> Option<Vec<String>> {
-    const LISTENERS: &str = "advertised.listeners";
+    const ADVERTISED: &str = "advertised.listeners";
+    const LISTENERS: &str = "listeners";
     const PROTOCOLS: &str = "listener.security.protocol.map";
     const CONTROLLERS: &str = "controller.listener.names";
     let entity = Entity { kind: EntityKind::Broker, name: broker.to_string() };
-    let result =
-        configs::describe_configs(client, &entity, &[LISTENERS, PROTOCOLS, CONTROLLERS]).await.ok()?.pop()?;
+    let result = configs::describe_configs(client, &entity, &[ADVERTISED, LISTENERS, PROTOCOLS, CONTROLLERS])
+        .await
+        .ok()?
+        .pop()?;
     let value = |name: &str| result.configs.iter().find(|it| it.name.as_str() == name)?.value.clone();
     let protocols = SecurityProtocols::parse(&value(PROTOCOLS)?).ok()?;
     let wanted = SecurityProtocol::from_name(protocol)?;
@@ -74,7 +77,8 @@ async fn addresses_with(client: &Client, broker: i32, protocol: &str) -> Option<
         protocols.of(&it.name) == Ok(wanted)
             && !controllers.split(',').any(|name| name.trim().eq_ignore_ascii_case(&it.name))
     };
-    let mut listeners = parse_listeners(LISTENERS, &value(LISTENERS)?).ok()?;
+    let advertised = value(ADVERTISED).filter(|it| !it.is_empty()).or_else(|| value(LISTENERS))?;
+    let mut listeners = parse_listeners(ADVERTISED, &advertised).ok()?;
     listeners.retain(fits);
     listeners
         .iter()

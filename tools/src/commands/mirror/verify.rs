@@ -14,6 +14,7 @@ use std::time::Duration;
 use ::client::consumer::Aborted;
 use admin::client::{Client, to_message};
 use admin::configs::{self, Entity, EntityKind};
+use admin::mirrors::comparison::{self, Comparison, Kind, Scope, Sides};
 use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
@@ -42,15 +43,15 @@ pub(super) async fn run(
     let clock = client.host.clock();
     let source = connect_source(client, &args.from).await?;
     let deadline = wait_limit.deadline(clock.now());
-    let (known, not_copied) =
-        match configs::set_values(client, EntityKind::Mirror, &args.name).await?.is_empty() {
-            // The mirror was deleted, but its topics remain.
-            true => (all_known(client, &deadline).await?, NotCopied::default()),
-            false => {
-                let mirror = mirror(client, &args.name).await?;
-                source::compare(client, &source, &mirror, &args.topics, &deadline).await?
-            }
-        };
+    // The topics of a deleted mirror remain.
+    let mirror = match configs::set_values(client, EntityKind::Mirror, &args.name).await?.is_empty() {
+        true => None,
+        false => Some(mirror(client, &args.name).await?),
+    };
+    let (known, not_copied) = match &mirror {
+        None => (all_known(client, &deadline).await?, NotCopied::default()),
+        Some(mirror) => source::compare(client, &source, mirror, &args.topics, &deadline).await?,
+    };
     let partitions = known.partitions(&args.name, &args.topics)?;
     if args.wait {
         wait_for_copies(client, &source.cluster, &partitions, &deadline).await?;
@@ -65,6 +66,11 @@ pub(super) async fn run(
     let mut output = Output::new(&columns).only_in_json(1);
     not_copied.missing.into_iter().for_each(|why| output.failure(why));
     not_copied.clashes.into_iter().for_each(|why| output.note(why));
+    let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    let scope = Scope { topics: &topics, has_contents: true, groups_of: mirror.as_ref() };
+    let found = Box::pin(comparison::of_copies(client, &source, scope, mirror.as_ref())).await?;
+    let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
+    let mut lacking = report(found, remedy, &mut output);
     let mut compacted: BTreeMap<Str, bool> = BTreeMap::new();
     for key in partitions {
         if !compacted.contains_key(&key.0) {
@@ -77,7 +83,8 @@ pub(super) async fn run(
         let before = file.as_ref().and_then(|file| file.of(&key)).cloned();
         // Compaction also changes old records, so a compacted topic is always compared in full.
         let before = before.filter(|_| !is_compacted).unwrap_or_default();
-        let compared = compare(&source.cluster, &client.cluster, &key, is_compacted, before.clone()).await?;
+        let mut compared =
+            compare(&source.cluster, &client.cluster, &key, is_compacted, before.clone()).await?;
         if let Some(difference) = &compared.difference {
             output.failure(format!("{}-{} differs from the source {difference}", key.0, key.1));
         } else if let Some(file) = &mut file {
@@ -87,10 +94,32 @@ pub(super) async fn run(
             output.failure(format!("{}-{} is not copied any more: {}", key.0, key.1, copy.obstacle));
         }
         note_deleted(&mut output, &key, &before, &compared);
+        compared.difference = compared.difference.or(lacking.remove(&key));
         output.row(compared.row(&key));
         progress.add(1);
     }
     Ok(output)
+}
+
+/// Returns the partitions whose copies lack the first records of the source. Without `remedy`, nothing fails.
+fn report(
+    mut found: Comparison,
+    remedy: Option<&str>,
+    output: &mut Output,
+) -> BTreeMap<NamedPartition, String> {
+    // `note_deleted` names these offsets.
+    found.differences.retain(|it| it.kind != Kind::StartOffset || it.risk.is_some());
+    for failure in found.failures(Sides::MIRROR) {
+        match remedy {
+            None => output.note(failure),
+            Some(remedy) => output.failure(format!("{failure}; {remedy}")),
+        }
+    }
+    output.remarks.notes.extend(found.notes(Sides::MIRROR));
+    let lacking = found.differences.iter().filter(|it| it.kind == Kind::StartOffset);
+    lacking
+        .filter_map(|it| Some(((it.owner.clone(), it.name.parse().ok()?), it.describe(Sides::MIRROR))))
+        .collect()
 }
 
 fn note_deleted(output: &mut Output, key: &NamedPartition, before: &Verified, compared: &Compared) {

@@ -3,7 +3,7 @@
 //! Its first step raises the promotion number and the leader epochs, so that the markers of the later steps already
 //! belong to the new history.
 
-use metadata::pair::calls::{Call, Cut, Report, Step};
+use metadata::pair::calls::{Call, Change, Cut, Report, Step};
 use metadata::pair::{Pair, Phase};
 
 use super::progress::Progress;
@@ -33,6 +33,12 @@ pub async fn failover(
     if own.phase != Phase::Promoting {
         let partner = Side::partner(client).status().await;
         notes = objections(&own, &partner, &progress);
+        if !notes.is_empty() && partner.is_ok() && !options.force {
+            // A primary without a quorum cannot switch over, so it counts as lost.
+            let confirmed =
+                Side::partner(client).call_one(Call::Change(Box::new(Change::read(&own.partner)))).await;
+            notes = objections(&own, &confirmed, &progress);
+        }
         if let Some(why) = notes.first().filter(|_| !options.force) {
             return Err(conflict(format!("this cluster was not promoted: {why}")).with_advice(FORCE));
         }
@@ -56,6 +62,11 @@ pub async fn failover(
         "switch the bootstrap name to this cluster. When the old primary is back, run `weir mirror rejoin {}`",
         own.mirror
     ));
+    notes.push(
+        "restart the applications that use kafka-python, aiokafka or a Java client before 3.8: they do not return to \
+         the bootstrap name"
+            .to_owned(),
+    );
     Ok(Outcome::changed(&own, notes))
 }
 

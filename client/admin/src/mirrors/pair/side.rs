@@ -48,7 +48,7 @@ impl<'a> Side<'a> {
         Ok(reports)
     }
 
-    async fn call_one(self, call: Call) -> Result<Report, AdminError> {
+    pub(super) async fn call_one(self, call: Call) -> Result<Report, AdminError> {
         Ok(self.call(call).await?.pop().ok_or(Failure::Unsupported)?)
     }
 

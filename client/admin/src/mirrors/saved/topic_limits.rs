@@ -9,15 +9,9 @@ use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{Entity, EntityKind, describe_configs};
 
-/// With their levels, from the fastest to the strongest.
-const CODECS: [(Compression, Option<i32>); 6] = [
-    (Compression::Lz4, None),
-    (Compression::None, None),
-    (Compression::Snappy, None),
-    (Compression::Zstd, None),
-    (Compression::Gzip, Some(9)),
-    (Compression::Zstd, Some(19)),
-];
+/// With their levels. Every client reads the first two. A record that needs the last one had it before.
+const CODECS: [(Compression, Option<i32>); 3] =
+    [(Compression::None, None), (Compression::Gzip, Some(9)), (Compression::Zstd, Some(19))];
 /// The two lengths of a header take at most this space.
 const HEADER_OVERHEAD_BYTES: usize = 10;
 

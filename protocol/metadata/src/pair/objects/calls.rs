@@ -145,8 +145,12 @@ pub struct Positions {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Profile {
     pub brokers: usize,
-    /// The settings and features that clients depend on.
+    /// The settings of a broker without its secrets, and the features.
     pub settings: BTreeMap<String, String>,
+    /// What topics inherit. Release 0.3.0 sends neither this nor the listeners.
+    pub topic_defaults: Option<BTreeMap<String, String>>,
+    /// The security protocol of each listener for clients.
+    pub listeners: Option<BTreeMap<String, String>>,
     /// What the user of a link lacks, as sentences.
     pub link_problems: Vec<String>,
 }
@@ -156,6 +160,9 @@ pub struct Profile {
 pub struct Finding {
     pub check: Check,
     pub is_problem: bool,
+    /// Whether `--accept-differences` applies to the problem.
+    #[serde(default)]
+    pub can_be_accepted: bool,
     pub detail: String,
 }
 
@@ -190,6 +197,9 @@ impl Check {
             let rest = details.split_off(LISTED_MAX).len();
             details.push(format!("and {rest} more"));
         }
-        details.into_iter().map(|detail| Finding { check: self, is_problem, detail }).collect()
+        details
+            .into_iter()
+            .map(|detail| Finding { check: self, is_problem, can_be_accepted: false, detail })
+            .collect()
     }
 }
