@@ -35,6 +35,18 @@ pub struct PropertiesError {
 /// # Errors
 /// The first line that cannot be read.
 pub fn read(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
+    parse(bytes, true)
+}
+
+/// Like `read`, for the file of a Java program. It also accepts the two things that `read` rejects.
+///
+/// # Errors
+/// The first line that cannot be read.
+pub fn read_like_java(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
+    parse(bytes, false)
+}
+
+fn parse(bytes: &[u8], is_strict: bool) -> Result<Vec<Property>, PropertiesError> {
     let text = text_file::decode(bytes)
         .map_err(|error| PropertiesError { line: error.line(), reason: error.to_string() })?;
     let mut properties = Vec::new();
@@ -49,7 +61,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
         let mut next = Some((first, line));
         while let Some((part, at)) = next {
             let seen = part.trim_end_matches(is_blank);
-            if seen.len() < part.len() && is_continued(seen) {
+            if is_strict && seen.len() < part.len() && is_continued(seen) {
                 return bad(
                     at,
                     "whitespace follows the backslash at the end of the line; remove it".to_owned(),
@@ -62,11 +74,11 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
                 next = lines.next().map(|(part, at)| (part.trim_start_matches(is_blank), at));
             }
         }
-        if !whole.contains(['=', ':']) {
+        if is_strict && !whole.contains(['=', ':']) {
             return bad(line, format!("{:?} is not name=value", whole.trim_end_matches(is_blank)));
         }
         let (name, value) = split(&whole);
-        if name.is_empty() {
+        if is_strict && name.is_empty() {
             return bad(line, format!("a name is missing before {value:?}"));
         }
         let unescaped = |text| unescape(text).map_err(|reason| PropertiesError { line, reason });

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! mm2.properties ─► connector.rs, properties.rs, names.rs, patterns.rs ─► plan.rs ─► flow.rs for each A->B
+//!     election.rs      selects the one process that runs the flow
 //!     topics.rs        creates topics and partitions in B, named by policy.rs
 //!     configs.rs       copies topic configs
 //!     acls.rs          copies topic ACLs
@@ -29,6 +30,7 @@ mod acls;
 mod configs;
 mod connector;
 mod copied;
+mod election;
 mod flow;
 mod groups;
 mod heartbeats;

@@ -16,6 +16,7 @@ use tests::process::{Node, Server, runtimes, signal, weir_binary};
 use tests::wait::{LONG_WAIT, Wait, ensure};
 use wire::client::{Cluster, ClusterOptions};
 
+mod processes;
 mod segments;
 
 /// A JVM that starts beside a busy compiler.

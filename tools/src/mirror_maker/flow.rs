@@ -1,22 +1,26 @@
 //! The main loop of one replication flow. It alternates between copying records and periodic tasks until shutdown.
+//! The offsets of groups are copied beside it.
 //!
 //! A failure to write checkpoints, offset syncs, configs or ACLs is logged and retried. It does not stop the copying of
 //! records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin::client::Client;
 use admin::offsets::LATEST;
 use client::consumer::is_other_topic;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use host::{Host, Instant};
 use protocol::{Str, Uuid};
+use tokio::sync::mpsc;
 use wire::client::NamedPartition;
 
 use super::copied::CopiedPartition;
-use super::groups::Groups;
+use super::election::Election;
+use super::groups::{Groups, Round};
 use super::internal::{self, KeyValue};
 use super::metrics::{FlowMetrics, Metrics};
 use super::plan::{Flow, OffsetSyncs};
@@ -58,13 +62,26 @@ impl Due {
 pub(super) async fn run(host: Host, flow: Flow, metrics: Metrics, stopping: Stopping) {
     let (source, target) = (&flow.source.alias, &flow.target.alias);
     let metrics = metrics.of_flow(source, target);
-    while !stopping.load(Ordering::Relaxed) {
-        if let Err(why) = Box::pin(copy(&host, &flow, &metrics, &stopping)).await {
-            tracing::warn!(source, target, why, "replication flow failed; restarting it");
-            host.clock().sleep(RETRY_WAIT).await;
+    // A member that waits for the others blocks its connection.
+    let connect = || Client::new(host.clone(), &flow.target.client, false);
+    let election = Election::new(connect(), &flow);
+    let may_copy = || !stopping.load(Ordering::Relaxed) && election.may_copy();
+    let copying = async {
+        while !stopping.load(Ordering::Relaxed) {
+            if !election.may_copy() {
+                host.clock().sleep(REST).await;
+            } else if let Err(why) = Box::pin(copy(&host, &flow, &metrics, &may_copy)).await {
+                tracing::warn!(source, target, why, "replication flow failed; restarting it");
+                host.clock().sleep(RETRY_WAIT).await;
+            }
         }
-    }
+    };
+    select(Box::pin(election.run()), Box::pin(copying)).await;
+    election.leave(&connect()).await;
 }
+
+/// False after a signal, or if another process may have taken over.
+type MayCopy<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// The state of a running flow.
 struct Copying<'a> {
@@ -87,9 +104,14 @@ struct Copying<'a> {
 }
 
 /// Runs until shutdown or until the whole flow fails.
-async fn copy(host: &Host, flow: &Flow, metrics: &FlowMetrics, stopping: &Stopping) -> Result<(), String> {
+async fn copy(host: &Host, flow: &Flow, metrics: &FlowMetrics, may_copy: MayCopy<'_>) -> Result<(), String> {
     let mut copying = Box::pin(Copying::begin(host, flow, metrics)).await?;
-    let done = Box::pin(copying.run(stopping)).await;
+    let (rounds, received) = mpsc::channel(1);
+    let groups = Groups::new(flow, (copying.source.clone(), copying.target.clone()), metrics).run(received);
+    let done = match select(Box::pin(copying.run(may_copy, &rounds)), Box::pin(groups)).await {
+        Either::Left((done, _)) => done,
+        Either::Right(_) => Ok(()),
+    };
     // Save the positions, or the last records would be copied again.
     done.and(copying.positions.write(&copying.target).await)
 }
@@ -154,17 +176,16 @@ impl<'a> Copying<'a> {
         (client, self.flow.policy.offset_syncs_topic(other))
     }
 
-    async fn run(&mut self, stopping: &Stopping) -> Result<(), String> {
+    async fn run(&mut self, may_copy: MayCopy<'_>, rounds: &mpsc::Sender<Round>) -> Result<(), String> {
         let (clock, flow) = (self.host.clock(), self.flow);
         let begun = clock.now();
-        let mut groups = Groups::default();
         let due = |every| Due::new(every, begun);
         let (mut refresh, mut configs) = (due(Some(TOPIC_REFRESH_INTERVAL)), due(flow.configs_every));
         let mut acls = due(flow.syncs_acls.then_some(COMPARE_ACLS_EVERY));
         let (mut positions, mut checkpoints) =
             (due(Some(WRITE_POSITIONS_EVERY)), due(self.checkpoints_every));
         let mut commits = due(flow.commits_every);
-        while !stopping.load(Ordering::Relaxed) {
+        while may_copy() {
             let now = clock.now();
             if refresh.is_now(now) {
                 Box::pin(self.refresh_topics(configs.is_now(now))).await?;
@@ -174,20 +195,21 @@ impl<'a> Copying<'a> {
             {
                 tracing::info!(why, "cannot copy ACLs");
             }
-            let pause = Box::pin(self.turn()).await?;
+            let pause = Box::pin(self.turn(may_copy)).await?;
             let is_at_rest = !pause.is_zero();
             if positions.is_now(now) {
                 self.positions.write(&self.target).await?;
             }
             // Only offsets of copied records can be translated.
-            if is_at_rest || now >= checkpoints.next + RETRY_WAIT {
-                let wanted = (checkpoints.is_now(now), commits.is_now(now));
-                if wanted != (false, false) {
-                    let sides = (&self.source, &self.target);
-                    let synced = groups.sync(flow, sides, &self.partitions, self.metrics, wanted);
-                    let _ = Box::pin(synced)
-                        .await
-                        .inspect_err(|why| tracing::warn!(why, "cannot copy group offsets"));
+            if (is_at_rest || now >= checkpoints.next + RETRY_WAIT) && rounds.capacity() > 0 {
+                let (writes_checkpoints, commits) = (checkpoints.is_now(now), commits.is_now(now));
+                if writes_checkpoints || commits {
+                    let translation = |it: &CopiedPartition| {
+                        (it.output.place().0.clone(), Arc::clone(&it.output.translation))
+                    };
+                    let partitions =
+                        self.partitions.iter().map(|(key, it)| (key.clone(), translation(it))).collect();
+                    drop(rounds.try_send(Round { partitions, writes_checkpoints, commits }));
                 }
             }
             clock.sleep(pause).await;
@@ -225,7 +247,7 @@ impl<'a> Copying<'a> {
     }
 
     /// Copies one round of records. Returns the time to wait before the next round.
-    async fn turn(&mut self) -> Result<Duration, String> {
+    async fn turn(&mut self, may_copy: MayCopy<'_>) -> Result<Duration, String> {
         let mut ends = self.source.cluster.offsets_for(self.partitions.keys().cloned(), LATEST).await;
         let clusters = (&self.source.cluster, &self.target.cluster);
         let mut behind: Vec<(&mut CopiedPartition, i64)> = self
@@ -240,6 +262,9 @@ impl<'a> Copying<'a> {
             .collect();
         let mut pause = REST;
         for some in behind.chunks_mut(AT_ONCE) {
+            if !may_copy() {
+                break;
+            }
             let turns = some.iter_mut().map(|(partition, end)| partition.copy_available(clusters, *end));
             let done = join_all(turns).await;
             for ((partition, end), done) in some.iter_mut().zip(done) {

@@ -1,141 +1,195 @@
 //! Translates group offsets to the target cluster, writes them as checkpoints for RemoteClusterUtils, and commits them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use admin::client::{Client, to_message};
-use admin::groups;
+use admin::groups::{self, Listed};
+use admin::offsets::EARLIEST;
+use futures_util::future::join_all;
 use protocol::{CollectMap, Str, Uuid};
-use wire::client::{CommittedOffset, NamedPartition};
+use tokio::sync::mpsc;
+use wire::client::{CommittedOffset, GroupOffsets, NamedPartition};
 
-use super::copied::CopiedPartition;
 use super::internal::{self, KeyValue};
 use super::metrics::FlowMetrics;
 use super::plan::Flow;
+use super::translation::Translation;
+
+const CHECKPOINTS_PER_BATCH_MAX: usize = 1000;
+const COMMITS_AT_ONCE: usize = 64;
 
 /// A group's source offset and translated offset, by target partition.
 type Translated = BTreeMap<NamedPartition, (i64, CommittedOffset)>;
 
-/// The checkpoints that were already written.
-#[derive(Default)]
-pub(super) struct Groups {
-    written: BTreeMap<Str, Translated>,
-    /// With `refresh.groups.enabled=false`: the groups found at start-up.
-    first: Option<BTreeSet<Str>>,
+/// A request to copy the offsets of all groups once.
+pub(super) struct Round {
+    /// The topic at the target and the translation, by source partition.
+    pub(super) partitions: BTreeMap<NamedPartition, (Str, Arc<Translation>)>,
+    pub(super) writes_checkpoints: bool,
+    pub(super) commits: bool,
 }
 
-impl Groups {
-    /// Writes checkpoints for changed offsets. With `commits`, also commits the offsets at the target.
-    pub(super) async fn sync(
+pub(super) struct Groups<'a> {
+    flow: &'a Flow,
+    source: Client,
+    target: Client,
+    metrics: &'a FlowMetrics,
+    /// The checkpoints that were already written.
+    written: BTreeMap<Str, Translated>,
+    /// With `refresh.groups.enabled=false`: the groups found at start-up.
+    first: Option<BTreeSet<String>>,
+}
+
+impl<'a> Groups<'a> {
+    pub(super) fn new(
+        flow: &'a Flow,
+        (source, target): (Client, Client),
+        metrics: &'a FlowMetrics,
+    ) -> Groups<'a> {
+        Groups { flow, source, target, metrics, written: BTreeMap::new(), first: None }
+    }
+
+    /// Runs beside the copying of records. Cancellation is safe: a round can be repeated.
+    pub(super) async fn run(mut self, mut rounds: mpsc::Receiver<Round>) {
+        while let Some(round) = rounds.recv().await {
+            if let Err(why) = Box::pin(self.sync(&round)).await {
+                tracing::warn!(why, "cannot copy group offsets");
+            }
+        }
+    }
+
+    async fn sync(&mut self, round: &Round) -> Result<(), String> {
+        let mut wanted = groups::listed(&self.source, &[], &[]).await?;
+        wanted.retain(|group| {
+            group.has_offsets()
+                && self.flow.groups.has(&group.name)
+                && !metadata::deliveries::is_group(&group.name)
+        });
+        if !self.flow.finds_groups {
+            let first = self.first.get_or_insert_with(|| wanted.iter().map(|it| it.name.clone()).collect());
+            wanted.retain(|group| first.contains(&group.name));
+        }
+        let mut committed = BTreeMap::new();
+        for (group, offsets) in groups::positions_of(&self.source, &wanted).await {
+            match offsets {
+                Ok(offsets) => drop(committed.insert(group, offsets)),
+                Err(why) => tracing::warn!(%group, %why, "cannot copy the offsets of a group"),
+            }
+        }
+        let written =
+            if round.writes_checkpoints { self.checkpoint(round, &committed).await } else { Ok(()) };
+        let stored = if round.commits { self.commit(round, &committed).await } else { Ok(()) };
+        written.and(stored)
+    }
+
+    /// Writes checkpoints for the offsets that have changed.
+    async fn checkpoint(
         &mut self,
-        flow: &Flow,
-        (source, target): (&Client, &Client),
-        partitions: &BTreeMap<NamedPartition, CopiedPartition>,
-        metrics: &FlowMetrics,
-        (checkpoints, commits): (bool, bool),
+        round: &Round,
+        committed: &BTreeMap<Str, GroupOffsets>,
     ) -> Result<(), String> {
-        let groups = groups::listed(source, &[], &[]).await?;
-        let with_members: Vec<String> = match commits {
-            true => {
-                let here = groups::listed(target, &[], &[]).await?.into_iter();
-                here.filter(groups::Listed::has_members).map(|group| group.name).collect()
-            }
-            false => Vec::new(),
-        };
-        let topic_names = if commits { target.topic_names().await? } else { BTreeMap::new() };
-        let mut wanted: BTreeSet<Str> = groups
-            .iter()
-            .filter(|group| group.has_offsets() && flow.groups.has(&group.name))
-            .filter(|group| !metadata::deliveries::is_group(&group.name))
-            .map(|group| Str::from(group.name.as_str()))
-            .collect();
-        if !flow.finds_groups {
-            let first = self.first.get_or_insert_with(|| wanted.clone());
-            wanted.retain(|group| first.contains(group));
-        }
-        self.written.retain(|group, _| wanted.contains(group));
-        for group in wanted {
-            let commits = commits && !with_members.iter().any(|member| *member == group.as_str());
-            let topic_names = commits.then_some(&topic_names);
-            let synced = self.sync_group(
-                flow,
-                (source, target),
-                partitions,
-                metrics,
-                &group,
-                (checkpoints, topic_names),
+        let translated =
+            committed.iter().map(|(group, offsets)| (group.clone(), round.translate(offsets))).collect_map();
+        let mut news = Vec::new();
+        for (group, offsets) in &translated {
+            let is_new = |key, at| self.written.get(group).and_then(|written| written.get(key)) != Some(at);
+            news.extend(
+                offsets.iter().filter(|(key, at)| is_new(*key, *at)).map(|(key, at)| (group, key, at)),
             );
-            // Continue with the other groups.
-            if let Err(why) = synced.await {
-                tracing::warn!(%group, why, "cannot copy the offsets of a group");
+        }
+        let (clock, topic) =
+            (self.target.host.clock(), self.flow.policy.checkpoints_topic(&self.flow.source.alias));
+        for some in news.chunks(CHECKPOINTS_PER_BATCH_MAX) {
+            let records: Vec<KeyValue> = some.iter().map(|(group, key, at)| record(group, key, at)).collect();
+            let begun = clock.now();
+            internal::write(&self.target, &topic, 0, &records).await?;
+            for (group, (topic, partition), _) in some {
+                self.metrics.checkpoint(group, (topic, *partition), clock.now() - begun);
             }
         }
-        metrics.retain(|group, place| {
+        self.written = translated;
+        self.metrics.retain(|group, place| {
             group.is_empty() || self.written.get(group).is_some_and(|written| written.contains_key(place))
         });
         Ok(())
     }
 
-    /// `commits` holds the target's topic names if offsets are to be committed there.
-    async fn sync_group(
-        &mut self,
-        flow: &Flow,
-        (source, target): (&Client, &Client),
-        partitions: &BTreeMap<NamedPartition, CopiedPartition>,
-        metrics: &FlowMetrics,
-        group: &Str,
-        (checkpoints, commits): (bool, Option<&BTreeMap<Uuid, Str>>),
-    ) -> Result<(), String> {
-        let committed = source.cluster.committed_offsets(group).await.map_err(to_message)?;
-        let translated = translate(committed, partitions);
-        if checkpoints {
-            self.checkpoint(flow, target, metrics, group, &translated).await?;
+    /// Commits the offsets of the groups that have no members at the target.
+    async fn commit(&self, round: &Round, committed: &BTreeMap<Str, GroupOffsets>) -> Result<(), String> {
+        let mut here = groups::listed(&self.target, &[], &[]).await?;
+        here.retain(|group| committed.contains_key(group.name.as_str()));
+        let (running, idle): (Vec<_>, Vec<_>) = here.into_iter().partition(Listed::has_members);
+        let running: BTreeSet<&str> = running.iter().map(|group| group.name.as_str()).collect();
+        let own = groups::positions_of(&self.target, &idle).await;
+        let starts = self.starts(round).await;
+        let mut ahead = Vec::new();
+        for (group, offsets) in committed.iter().filter(|(group, _)| !running.contains(group.as_str())) {
+            let mut wanted =
+                round.translate(offsets).into_iter().map(|(key, (_, at))| (key, at)).collect_map();
+            // Without an offset, a consumer could skip to the end.
+            for (place, start) in offsets.keys().filter_map(|key| starts.get(key)) {
+                wanted.entry(place.clone()).or_insert_with(|| start.clone());
+            }
+            if let Some(Ok(own)) = own.get(group) {
+                keep_ahead(&mut wanted, own);
+            }
+            ahead.extend((!wanted.is_empty()).then_some((group, wanted)));
         }
-        let Some(topic_names) = commits else { return Ok(()) };
-        let mut ahead = translated.iter().map(|(key, (_, at))| (key.clone(), at.clone())).collect_map();
-        // Never rewind a group that is further ahead at the target.
-        let own = target.cluster.confirmed_offsets(group).await.map_err(to_message)?;
-        ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
-        match ahead.is_empty() {
-            true => Ok(()),
-            false => Ok(groups::offsets::commit(target, group, &ahead, topic_names).await?),
+        let topic_names = self.target.topic_names().await?;
+        for some in ahead.chunks(COMMITS_AT_ONCE) {
+            let commits: Vec<_> =
+                some.iter().map(|(group, wanted)| self.commit_group(group, wanted, &topic_names)).collect();
+            for ((group, _), committed) in some.iter().zip(join_all(commits).await) {
+                committed
+                    .unwrap_or_else(|why| tracing::warn!(%group, why, "cannot copy the offsets of a group"));
+            }
         }
+        Ok(())
     }
 
-    async fn checkpoint(
-        &mut self,
-        flow: &Flow,
-        target: &Client,
-        metrics: &FlowMetrics,
+    /// The first offset of each copy that has got records, by source partition.
+    async fn starts(&self, round: &Round) -> BTreeMap<NamedPartition, (NamedPartition, CommittedOffset)> {
+        let copied = round.partitions.iter().filter(|(_, (_, translation))| translation.last().is_some());
+        let sources = copied.map(|(key, (topic, _))| ((topic.clone(), key.1), key)).collect_map();
+        let starts = self.target.cluster.offsets_for(Vec::from_iter(sources.keys().cloned()), EARLIEST).await;
+        let known = starts.into_iter().filter_map(|(place, start)| Some((place, start.ok()?))).collect_map();
+        let starts = groups::offsets::plain(known).into_iter();
+        starts
+            .filter_map(|(place, start)| Some(((*sources.get(&place)?).clone(), (place, start))))
+            .collect_map()
+    }
+
+    async fn commit_group(
+        &self,
         group: &Str,
-        translated: &Translated,
+        wanted: &GroupOffsets,
+        topic_names: &BTreeMap<Uuid, Str>,
     ) -> Result<(), String> {
-        let written = self.written.get(group);
-        let is_news = |(key, at): &(&NamedPartition, &(i64, CommittedOffset))| {
-            written.and_then(|written| written.get(*key)) != Some(*at)
-        };
-        let news: Vec<KeyValue> =
-            translated.iter().filter(is_news).map(|(key, at)| record(group, key, at)).collect();
-        let (clock, begun) = (target.host.clock(), target.host.clock().now());
-        internal::write(target, &flow.policy.checkpoints_topic(&flow.source.alias), 0, &news).await?;
-        for ((topic, partition), _) in translated.iter().filter(is_news) {
-            metrics.checkpoint(group, (topic, *partition), clock.now() - begun);
+        let mut wanted = wanted.clone();
+        keep_ahead(&mut wanted, &self.target.cluster.confirmed_offsets(group).await.map_err(to_message)?);
+        match wanted.is_empty() {
+            true => Ok(()),
+            false => Ok(groups::offsets::commit(&self.target, group, &wanted, topic_names).await?),
         }
-        self.written.insert(group.clone(), translated.clone());
-        Ok(())
     }
 }
 
-fn translate(
-    committed: BTreeMap<NamedPartition, CommittedOffset>,
-    partitions: &BTreeMap<NamedPartition, CopiedPartition>,
-) -> Translated {
-    let translate = |(key, committed): (NamedPartition, CommittedOffset)| {
-        let partition = partitions.get(&key)?;
-        let offset = partition.output.translation.translate(committed.offset)?;
-        let there = CommittedOffset { offset, leader_epoch: -1, metadata: committed.metadata };
-        Some(((partition.output.place().0.clone(), key.1), (committed.offset, there)))
-    };
-    committed.into_iter().filter_map(translate).collect_map()
+/// Never rewinds a group that is further ahead at the target.
+fn keep_ahead(wanted: &mut GroupOffsets, own: &GroupOffsets) {
+    wanted.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
+}
+
+impl Round {
+    fn translate(&self, committed: &GroupOffsets) -> Translated {
+        let translate = |(key, committed): (&NamedPartition, &CommittedOffset)| {
+            let (topic, translation) = self.partitions.get(key)?;
+            let offset = translation.translate(committed.offset)?;
+            let there = CommittedOffset { offset, leader_epoch: -1, metadata: committed.metadata.clone() };
+            Some(((topic.clone(), key.1), (committed.offset, there)))
+        };
+        committed.iter().filter_map(translate).collect_map()
+    }
 }
 
 /// `Checkpoint`, version 0.

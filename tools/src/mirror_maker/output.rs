@@ -7,6 +7,7 @@
 //! **Invariant:** at most one batch is in flight, so no record is written behind a rejected one.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use admin::client::to_message;
 use client::ClientError;
@@ -28,7 +29,8 @@ pub(super) struct Output {
     metrics: FlowMetrics,
     /// `errors.tolerance=all`
     skips_refused: bool,
-    pub(super) translation: Translation,
+    /// The task for groups reads a version of it while records are copied.
+    pub(super) translation: Arc<Translation>,
     /// The source offset after the last record that was written or skipped. Unlike `translation`, it is cleared for
     /// each fetch, because the position can move backwards.
     pub(super) done_until: Option<i64>,
@@ -54,7 +56,7 @@ impl Output {
             partition,
             metrics,
             skips_refused,
-            translation,
+            translation: Arc::new(translation),
             done_until: None,
             producer: None,
             waiting: VecDeque::new(),
@@ -121,7 +123,7 @@ impl Output {
             Err(error) if is_too_large(&error) && count > 1 => return Ok(false),
             written => written.map_err(to_message)?,
         };
-        self.translation.note(first, written, count);
+        Arc::make_mut(&mut self.translation).note(first, written, count);
         self.done_until = Some(first + count);
         self.note_written(batch);
         Ok(true)
@@ -134,9 +136,9 @@ impl Output {
                 Ok(written) => {
                     self.note_written(&packed);
                     self.records_max = self.records_max.saturating_mul(2);
-                    (written..)
-                        .zip(&records)
-                        .for_each(|(at, record)| self.translation.note(record.offset.0, at, 1));
+                    (written..).zip(&records).for_each(|(at, record)| {
+                        Arc::make_mut(&mut self.translation).note(record.offset.0, at, 1)
+                    });
                 }
                 Err(error) if records.len() > 1 && (is_too_large(&error) || self.is_skipped(&error)) => {
                     self.records_max = records.len() / 2;

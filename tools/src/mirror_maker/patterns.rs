@@ -15,6 +15,12 @@ impl Patterns {
         let has = |all: &[Pattern]| all.iter().any(|pattern| pattern.is_match(name));
         has(&self.wanted) && !has(&self.excluded)
     }
+
+    /// Both lists as the file has them.
+    pub(super) fn text(&self) -> String {
+        let list = |all: &[Pattern]| Vec::from_iter(all.iter().map(|it| it.text.as_str())).join(",");
+        format!("{} {}", list(&self.wanted), list(&self.excluded))
+    }
 }
 
 /// A Java regular expression that may begin with lookaheads. Users often exclude topics with `(?!test-).*`.
@@ -23,6 +29,7 @@ pub(super) struct Pattern {
     /// The lookaheads: `true` for a positive one, `false` for a negative one.
     begins: Vec<(bool, Regex)>,
     whole: Regex,
+    text: String,
 }
 
 impl Pattern {
@@ -43,7 +50,7 @@ impl Pattern {
         if !begins.is_empty() && has_alternatives(rest) {
             return Err("a lookahead in one of several alternatives cannot be used".to_owned());
         }
-        Ok(Pattern { begins, whole: regex(rest, "$")? })
+        Ok(Pattern { begins, whole: regex(rest, "$")?, text: text.to_owned() })
     }
 
     fn is_match(&self, name: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Reads the clusters and replication flows from `mm2.properties`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -49,6 +49,8 @@ pub(super) struct Flow {
     pub(super) target: Side,
     pub(super) policy: Policy,
     pub(super) topics: Patterns,
+    /// The topics that the opposite flow copies under the same names.
+    pub(super) returning: Option<Patterns>,
     pub(super) groups: Patterns,
     pub(super) configs: Patterns,
     /// `use.defaults.from=source`: the source's defaults are set at the target.
@@ -150,9 +152,14 @@ fn is_enabled(properties: &Properties, flow: Direction<'_>, has_heartbeats: bool
 
 impl Plan {
     /// Reads the flows into the clusters in `into`, or all flows if it is empty.
+    #[allow(clippy::disallowed_methods)] // The user's file, before any task runs.
     pub(super) fn read(file: &Path, into: &[String]) -> Result<Plan, String> {
-        let read = settings::read_file(file).map_err(|error| error.to_string())?;
-        let mut values = read.into_iter().map(|property| (property.name, property.value)).collect();
+        let bytes =
+            std::fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let read = protocol::properties::read_like_java(&bytes)
+            .map_err(|why| format!("{}: {why}", file.display()))?;
+        let mut values =
+            read.iter().map(|it| (it.name.trim().to_owned(), it.value.trim().to_owned())).collect();
         settings::resolve(&mut values).map_err(|why| format!("{}: {why}", file.display()))?;
         let plan = connector::as_flow(values).and_then(|values| Plan::of(&Properties(values), into));
         plan.map_err(|why| format!("{}: {why}", file.display()))
@@ -190,28 +197,30 @@ impl Plan {
                 });
             }
         }
-        plan.check_loops()?;
+        plan.prevent_loops()?;
         match plan.flows.is_empty() {
             true => Err("no flow is enabled: set e.g. a->b.enabled=true".to_owned()),
             false => Ok(plan),
         }
     }
 
-    /// Rejects two-way replication with unchanged names, which do not identify the origin of a record.
-    fn check_loops(&self) -> Result<(), String> {
-        let names: BTreeSet<(&str, &str)> =
-            self.flows.iter().map(|f| (&*f.source.alias, &*f.target.alias)).collect();
-        let is_loop = |flow: &&Flow| {
-            flow.policy.keeps_names && names.contains(&(&*flow.target.alias, &*flow.source.alias))
-        };
-        match self.flows.iter().find(is_loop) {
-            None => Ok(()),
-            Some(Flow { source, target, .. }) => Err(format!(
-                "{0} and {1} would copy records in an endless loop, because IdentityReplicationPolicy \
-                 keeps topic names: use the default policy, or enable only one direction",
-                source.alias, target.alias
-            )),
+    /// Unchanged names do not identify the origin of a record, so a topic may travel in one direction only.
+    fn prevent_loops(&mut self) -> Result<(), String> {
+        let unchanged = self.flows.iter().filter(|flow| flow.policy.keeps_names);
+        let topics: BTreeMap<(String, String), Patterns> = unchanged
+            .map(|it| ((it.source.alias.clone(), it.target.alias.clone()), it.topics.clone()))
+            .collect();
+        for flow in self.flows.iter_mut().filter(|flow| flow.policy.keeps_names) {
+            let (source, target) = (&flow.source.alias, &flow.target.alias);
+            flow.returning = topics.get(&(target.clone(), source.clone())).cloned();
+            if flow.returning.as_ref().is_some_and(|back| back.text() == flow.topics.text()) {
+                return Err(format!(
+                    "{source} and {target} would copy records in an endless loop, because IdentityReplicationPolicy \
+                     keeps topic names: use the default policy, or different topics in each direction"
+                ));
+            }
         }
+        Ok(())
     }
 }
 
@@ -272,6 +281,7 @@ impl Flow {
             target: side(properties, flow, Role::Target)?,
             policy: policy(properties, flow)?,
             topics: patterns("topics", ".*", "topics.exclude", TOPICS_EXCLUDED)?,
+            returning: None,
             groups: patterns("groups", ".*", "groups.exclude", GROUPS_EXCLUDED)?,
             configs: Patterns {
                 wanted: vec![Pattern::new(".*").expect("the pattern is valid")],

@@ -40,6 +40,14 @@ impl Topics {
         let all = source.metadata(None).await?.topics;
         let mut wanted: Vec<MetadataResponseTopic> =
             all.into_iter().filter(|topic| is_there(topic) && is_wanted(flow, &name_of(topic))).collect();
+        let is_loop = |topic: &mut MetadataResponseTopic| {
+            let name = name_of(topic);
+            remote(flow, &name) == name && flow.returning.as_ref().is_some_and(|back| back.has(&name))
+        };
+        for topic in Vec::from_iter(wanted.extract_if(.., is_loop)) {
+            let why = "the flows in both directions match it, so its records would travel in an endless loop";
+            self.warn_once(&name_of(&topic), why.to_owned(), "a topic is not copied");
+        }
         if !flow.finds_topics {
             let first = self.first.get_or_insert_with(|| wanted.iter().map(name_of).collect());
             wanted.retain(|topic| first.contains(&name_of(topic)));

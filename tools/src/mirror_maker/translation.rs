@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-/// Older runs are dropped, so groups that are that far behind consume records again.
+/// Beyond this, the older runs become sparse, so groups that are that far behind consume some records again.
 const RUNS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,17 +28,21 @@ pub(super) struct Translation {
 impl Translation {
     /// Records that `count` records starting at `upstream` were written starting at `downstream`.
     pub(super) fn note(&mut self, upstream: i64, downstream: i64, count: i64) {
+        // Records that are copied again replace their earlier translations.
+        self.runs.truncate(self.runs.partition_point(|run| run.upstream < upstream));
         if let Some(last) = self.runs.back_mut() {
-            if upstream < last.upstream + last.count {
-                // These records were copied twice.
-                self.runs.clear();
-            } else if (upstream, downstream) == (last.upstream + last.count, last.downstream + last.count) {
+            last.count = last.count.min(upstream - last.upstream);
+            if (upstream, downstream) == (last.upstream + last.count, last.downstream + last.count) {
                 last.count += count;
                 return;
             }
         }
         if self.runs.len() == RUNS_MAX {
-            self.runs.pop_front();
+            let mut index = 0;
+            self.runs.retain(|_| {
+                index += 1;
+                index > RUNS_MAX / 2 || index % 2 == 1
+            });
         }
         self.runs.push_back(Run { upstream, downstream, count });
     }
@@ -78,6 +82,22 @@ mod tests {
         let mut known = Translation::default();
         known.note(0, 0, 10);
         known.note(5, 10, 5);
-        assert_eq!((known.translate(3), known.translate(7)), (None, Some(12)));
+        assert_eq!((known.translate(3), known.translate(7)), (Some(3), Some(12)));
+        known.note(0, 15, 2);
+        assert_eq!((known.translate(0), known.translate(7)), (Some(15), Some(17)), "a recreated topic");
+    }
+
+    #[test]
+    fn no_offset_is_lost_or_skips_a_record_after_many_gaps() {
+        let (mut known, count) = (Translation::default(), 10 * RUNS_MAX as i64);
+        (0..count).for_each(|at| known.note(2 * at, at, 1));
+        assert!(known.runs.len() <= RUNS_MAX);
+        for at in 0..count {
+            let translated = known.translate(2 * at).expect("it is known");
+            assert!(
+                translated == at || translated < at && at < count - RUNS_MAX as i64 / 2,
+                "{at}: {translated}"
+            );
+        }
     }
 }
