@@ -181,9 +181,9 @@ async fn balancer(client: &Client) -> Result<(String, Vec<Finding>), AdminError>
 
 /// None unless the cluster waits for a restore.
 async fn restore(client: &Client) -> Option<CheckResult> {
-    let broker =
-        Entity { kind: EntityKind::Broker, name: client.cluster.view().brokers.keys().next()?.to_string() };
     let client = client.with_timeout(client.timeout);
+    let id = client.metadata(Some(&[])).await.ok()?.brokers.first()?.node_id;
+    let broker = Entity { kind: EntityKind::Broker, name: id.to_string() };
     let pending = describe_configs(&client, &broker, &[PENDING]).await.ok()?.pop()?.configs.pop()?.value?;
     let why = format!(
         "the cluster is closed to applications, until `weir cluster restore` or {PENDING}=false opens it"
