@@ -116,6 +116,10 @@ fn a_primary_without_a_quorum_counts_as_lost_and_refers_its_clients() {
     standby.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
     standby.assert_fails("mirror failover dr", "the primary is still running");
     east[1..].iter_mut().for_each(Node::kill);
+    // The survivor may be the active controller, which gives up that role only after its time-out.
+    WAIT.until("the primary has noticed the loss", || {
+        !standby.run("mirror failover dr").err.contains("still running")
+    });
     let promoted = standby.run("mirror failover dr --execute");
     assert!(promoted.code == 0 && promoted.err.contains("kafka-python"), "{promoted:?}");
     WAIT.until("the survivor names the new primary", || {
