@@ -22,6 +22,16 @@ metadata: {{- include "weir.metadata" (list $ "-objects") | nindent 2 }}
 data:
   values.json: | {{- . | nindent 4 }}
 {{- end }}
+{{- if include "weir.hasStandbySettings" . }}{{ $settings := dict }}
+{{- range $setting, $value := .Values.standby.settings }}{{ $_ := set $settings $setting (include "weir.value" $value) }}{{ end }}
+---
+# The settings of a mirror can include its password.
+apiVersion: v1
+kind: Secret
+metadata: {{- include "weir.metadata" (list . "-standby-settings") | nindent 2 }}
+data:
+  settings.json: {{ toJson $settings | b64enc | quote }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -45,6 +55,10 @@ app.kubernetes.io/name: {{ .Chart.Name }}-reconciler
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "weir.hasStandbySettings" -}}
+{{- if and (.Values.standby).secret (.Values.standby).settings }}true{{ end }}
+{{- end }}
+
 {{- define "weir.reconcilerSpec" -}}
 serviceAccountName: {{ include "weir.name" . }}-reconciler
 automountServiceAccountToken: true
@@ -56,6 +70,9 @@ volumes:
   {{- with (.Values.standby).secret }}
   # The Secret may be deleted once the pair exists.
   - {name: link, secret: {secretName: {{ . | quote }}, optional: true}}
+  {{- end }}
+  {{- if include "weir.hasStandbySettings" . }}
+  - {name: standby, secret: {secretName: {{ include "weir.name" . }}-standby-settings}}
   {{- end }}
 {{- end }}
 
@@ -91,8 +108,8 @@ args:
   {{- if $standby.linkBack }}
   - --standby-config=/etc/weir-link/standby.properties
   {{- end }}
-  {{- range $setting, $value := $standby.settings }}
-  - {{ printf "--standby-set=%s=%s" $setting (include "weir.value" $value) | include "weir.argument" | toJson }}
+  {{- if include "weir.hasStandbySettings" . }}
+  - --standby-settings=/etc/weir-standby/settings.json
   {{- end }}
   {{- end }}
 # The events of the pod show the output of this command, which says why the state is not reached.
@@ -107,5 +124,8 @@ volumeMounts:
   {{- end }}
   {{- if $standby.secret }}
   - {name: link, mountPath: /etc/weir-link, readOnly: true}
+  {{- end }}
+  {{- if include "weir.hasStandbySettings" . }}
+  - {name: standby, mountPath: /etc/weir-standby, readOnly: true}
   {{- end }}
 {{- end }}

@@ -13,9 +13,10 @@ sync "${single[@]}" --set "$(topic orders)"
 echo "bootstrap.servers=$(address 9092 weir-east-node-0)" > "$work/primary.properties"
 secret link primary.properties="$work/primary.properties"
 release=weir-west pod=weir-west-node-0
-standby=("${single[@]}" --set "standby.secret=link,$(topic later)")
+standby=("${single[@]}" --set "standby.secret=link,$(topic later)" --set 'standby.settings.partner\.wait\.ms=3000000')
 sync "${standby[@]}"
 await 60 prints orders admin topic list
+expect 3000000 admin config describe mirror dr
 ! prints later admin topic list || fail "the standby has its own topic"
 
 step "after a failover, a sync succeeds and applies them"

@@ -83,9 +83,9 @@ pub struct ReconcileArgs {
     /// Client properties file with which the primary reaches this cluster
     #[arg(long, value_name = "FILE")]
     pub standby_config: Option<PathBuf>,
-    /// A setting of the mirror; may be repeated
-    #[arg(long, value_name = "NAME=VALUE")]
-    pub standby_set: Vec<String>,
+    /// JSON file with settings of the mirror, whose values are strings
+    #[arg(long, value_name = "FILE")]
+    pub standby_settings: Option<PathBuf>,
     /// Time between checks while the wanted state is reached
     #[arg(long, value_name = "DURATION", value_parser = admin::units::period, default_value = "30s")]
     pub interval: Duration,

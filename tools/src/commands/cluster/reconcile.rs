@@ -3,6 +3,8 @@
 //!
 //! Its tasks are independent: a broker that cannot be drained does not delay the revocation of a user.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use admin::client::Client;
@@ -218,7 +220,7 @@ impl Pass<'_> {
             name: self.args.standby.clone(),
             from: self.args.primary_config.clone().unwrap_or_default(),
             back: self.args.standby_config.clone(),
-            set: self.args.standby_set.clone(),
+            set: self.args.standby_settings.as_deref().map(read_settings).transpose()?.unwrap_or_default(),
             standby: true,
             topics: Vec::new(),
             exclude: Vec::new(),
@@ -229,6 +231,13 @@ impl Pass<'_> {
         self.events.extend_from_slice(output.notes());
         Ok(())
     }
+}
+
+/// Returns NAME=VALUE for each setting. An error never quotes the file, which can contain a password.
+fn read_settings(path: &Path) -> Result<Vec<String>, String> {
+    let settings: BTreeMap<String, String> = serde_json::from_str(&user_files::read_text(path)?)
+        .map_err(|_| format!("{} is not a JSON object whose values are strings", user_files::name(path)))?;
+    Ok(settings.iter().map(|(name, value)| format!("{name}={value}")).collect())
 }
 
 /// `pods` begins with the highest id. A pod that is not ready serves no client, and may need the update to start.
