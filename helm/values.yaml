@@ -132,6 +132,8 @@ external:
     annotations: {}
   # A broker's NodePort is this number plus its node id.
   firstNodePort: 31000
+  # With security.migration, each Service has a second port for clients with credentials. It is higher by this number.
+  securePortOffset: 500
   # Annotations for the Services, where {id} is the node id:
   # external-dns.alpha.kubernetes.io/hostname: "b{id}.kafka.example.com"
   annotations: {}

@@ -87,8 +87,8 @@ names the value and the fix. */}}
 {{- if and $security.superUsers (not $security.authorizer) }}
 {{- fail "security.superUsers has no effect without the authorizer: set security.authorizer=true" }}
 {{- end }}
-{{- if and $security.migration .Values.external.type (has (int .Values.external.port) (list 9090 9095)) }}
-{{- fail "external.port is 9090 or 9095, which security.migration uses: use another port" }}
+{{- if and $security.migration .Values.external.type (has (int .Values.external.port) (list 9090 9095 9096)) }}
+{{- fail "external.port is 9090, 9095 or 9096, which security.migration uses: use another port" }}
 {{- end }}
 {{- include "weir.checkExternal" . }}
 {{- include "weir.checkSecuritySettings" . }}
@@ -114,17 +114,31 @@ names the value and the fix. */}}
 {{- else if and $external.firstPort $external.advertisedPort }}
 {{- fail "external.advertisedPort gives all brokers one port, and external.firstPort gives each its own: set only one of them" }}
 {{- end }}
-{{- range $set := ternary (include "weir.sets" . | fromYamlArray) list (not (empty $external.type)) }}
+{{- $nodePorts := dict }}
+{{- range $listener := include "weir.externalListeners" . | fromYamlArray }}{{ $offset := int $listener.offset }}
+{{- $advice := ternary "" "change external.securePortOffset" (eq $offset 0) }}
+{{- range $set := include "weir.sets" $ | fromYamlArray }}
 {{- range $ordinal := until (ternary (int $set.limit) 0 (contains "broker" $set.roles)) }}
-{{- $id := add $set.first $ordinal }}{{ $address := include "weir.externalAddress" (dict "root" $ "id" $id) }}
+{{- $id := add $set.first $ordinal }}{{ $address := include "weir.externalAddress" (dict "root" $ "id" $id "offset" $offset) }}
 {{- if hasPrefix ":" $address }}
 {{- fail (printf "external.host is not set: set it to the host that clients connect to, for example b{id}.kafka.example.com, or set external.hosts.%d" $id) }}
-{{- else if and (eq $external.type "NodePort") (eq (int ($external.bootstrap).nodePort) (int (add (int $external.firstNodePort) $id))) }}
-{{- fail (printf "external.bootstrap.nodePort is the port of broker %d: use another" $id) }}
 {{- else if hasKey $seen $address }}
-{{- fail (printf "several brokers would advertise %s: put {id} into external.host, or set external.firstPort" $address) }}
+{{- fail (printf "several brokers would advertise %s: %s" $address ($advice | default "put {id} into external.host, or set external.firstPort")) }}
 {{- end }}
 {{- $_ := set $seen $address true }}
+{{- $port := add (int $external.firstNodePort) $id $offset | toString }}
+{{- if and (eq $external.type "NodePort") (hasKey $nodePorts $port) }}
+{{- fail (printf "two brokers would have the node port %s: %s" $port $advice) }}
+{{- end }}
+{{- $_ := set $nodePorts $port $id }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with and (eq (toString $external.type) "NodePort") ($external.bootstrap).nodePort }}{{ $first := int . }}
+{{- range include "weir.externalListeners" $ | fromYamlArray }}{{ $port := add $first (int .offset) | toString }}
+{{- if hasKey $nodePorts $port }}
+{{- fail (printf "external.bootstrap.nodePort %s the port of broker %d: use another" (ternary "is" "plus external.securePortOffset is" (empty .offset)) (get $nodePorts $port)) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

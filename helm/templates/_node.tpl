@@ -51,9 +51,11 @@ env:
 {{- if $isBroker }}
   - name: POD_REVISION
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}
-{{- range $id := ternary (include "weir.possibleIds" .set | fromJsonArray) list (not (empty $root.Values.external.type)) }}
-  - name: EXTERNAL_{{ int $id }}
-    value: {{ include "weir.externalAddress" (dict "root" $root "id" (int $id)) | replace "${env:MACHINE}" "$(MACHINE)" | quote }}
+{{- range $listener := include "weir.externalListeners" $root | fromYamlArray }}
+{{- range $id := include "weir.possibleIds" $.set | fromJsonArray }}
+  - name: {{ $listener.variable }}_{{ int $id }}
+    value: {{ include "weir.externalAddress" (dict "root" $root "id" (int $id) "offset" $listener.offset) | replace "${env:MACHINE}" "$(MACHINE)" | quote }}
+{{- end }}
 {{- end }}
 {{- end }}
 ports:

@@ -62,6 +62,7 @@ older chart that lack the security defaults. The cluster could then have a certi
 {{- define "weir.protocols" -}}
 {{- $internal := include "weir.protocol" (dict "root" . "from" "internal") }}{{ $external := include "weir.protocol" (dict "root" . "from" "external") }}
 {{- if include "weir.staysOpen" . }}INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT,{{ else }}INTERNAL:{{ $internal }},EXTERNAL:{{ $external }},{{ end }}
+{{- if and (include "weir.migration" .) .Values.external.type }}SECURE-EXTERNAL:{{ $external }},{{ end }}
 {{- if include "weir.migration" . }}SECURE:{{ $internal }},NODES:SSL,QUORUM:SSL,CONTROLLER:PLAINTEXT
 {{- else if include "weir.isSecured" . }}NODES:SSL,CONTROLLER:SSL
 {{- else }}CONTROLLER:PLAINTEXT
@@ -70,16 +71,20 @@ older chart that lack the security defaults. The cluster could then have a certi
 
 {{/* The client listeners of a secured cluster that are not open, with their protocols. */}}
 {{- define "weir.securedListeners" -}}
-{{- $isClosed := not (include "weir.staysOpen" .) }}
-{{- if $isClosed }}
-internal: {{ include "weir.protocol" (dict "root" . "from" "internal") }}
+{{- range $from := compact (list "internal" (ternary "" "external" (empty .Values.external.type))) }}
+{{- $protocol := include "weir.protocol" (dict "root" $ "from" $from) }}
+{{- if not (include "weir.staysOpen" $) }}
+{{ $from }}: {{ $protocol }}
 {{- end }}
-{{- if include "weir.migration" . }}
-secure: {{ include "weir.protocol" (dict "root" . "from" "internal") }}
+{{- if include "weir.migration" $ }}
+{{ include "weir.secureListener" $from }}: {{ $protocol }}
 {{- end }}
-{{- if and $isClosed .Values.external.type }}
-external: {{ include "weir.protocol" (dict "root" . "from" "external") }}
 {{- end }}
+{{- end }}
+
+{{/* The listener that security.migration adds beside internal or external. */}}
+{{- define "weir.secureListener" -}}
+{{ get (dict "internal" "secure" "external" "secure-external") . }}
 {{- end }}
 
 {{/* The common name of the nodes' certificate, which is a super user. It is limited to 64 characters. */}}
@@ -135,13 +140,14 @@ sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256
 {{- if include "weir.staysOpen" . }}
 weir.services.anonymous.enable=true
 weir.inter.broker.extra.listeners=INTERNAL,NODES
-{{- else if $security.externalSecret }}
-listener.name.external.ssl.keystore.key=
-listener.name.external.ssl.keystore.location=/etc/weir/external.pem
 {{- end }}
 {{- $usual := get (.Values.settings | default dict) "sasl.enabled.mechanisms" | default "SCRAM-SHA-512,SCRAM-SHA-256" }}
 {{- range $name, $protocol := include "weir.securedListeners" . | fromYaml }}
-{{- $hasTokens := and (include "weir.issuer" $) (ne $name "external") }}
+{{- $isExternal := hasSuffix "external" $name }}{{ $hasTokens := and (include "weir.issuer" $) (not $isExternal) }}
+{{- if and $isExternal $security.externalSecret }}
+listener.name.{{ $name }}.ssl.keystore.key=
+listener.name.{{ $name }}.ssl.keystore.location=/etc/weir/external.pem
+{{- end }}
 {{- if eq $protocol "SSL" }}
 listener.name.{{ $name }}.ssl.client.auth=required
 {{- else if and (eq $protocol "SASL_SSL") (or $security.iam $hasTokens) }}

@@ -37,11 +37,13 @@ weir.balancer.mode=balance
 {{- end }}{{ end }}
 {{- end }}
 
-{{/* A line that may have the prefix of a client listener: (list ROOT NAME VALUE). SECURE gets the settings of INTERNAL. */}}
+{{/* A line that may have the prefix of a client listener: (list ROOT NAME VALUE). The listeners of
+security.migration get the settings of the listeners that they stand beside. */}}
 {{- define "weir.clientProperty" }}
 {{ index . 1 }}={{ last . }}
-{{- if and (include "weir.migration" (first .)) (hasPrefix "listener.name.internal." (index . 1)) }}
-listener.name.secure.{{ index . 1 | trimPrefix "listener.name.internal." }}={{ last . }}
+{{- $words := splitList "." (index . 1) }}
+{{- if and (include "weir.migration" (first .)) (regexMatch "^listener\\.name\\.(internal|external)\\." (index . 1)) }}
+listener.name.{{ include "weir.secureListener" (index $words 2) }}.{{ slice $words 3 | join "." }}={{ last . }}
 {{- end }}
 {{- end }}
 
@@ -62,8 +64,8 @@ weir.storage.autoscaling.target.percent={{ int $broker.volume.autoscaling.target
 {{- end }}
 {{- end }}
 
-{{/* The listeners of a set: {root, set}. SECURE and QUORUM are the ports with TLS of a cluster that was secured while it
-ran. */}}
+{{/* The listeners of a set: {root, set}. SECURE, SECURE-EXTERNAL and QUORUM are the ports with TLS of a cluster that was
+secured while it ran. */}}
 {{- define "weir.listenersOf" -}}
 {{- $migration := include "weir.migration" .root }}
 {{- if contains "broker" .set.roles }}
@@ -74,13 +76,21 @@ ran. */}}
 {{- if $migration }}
 - {name: SECURE, port: 9095}
 {{- end }}
-{{- if .root.Values.external.type }}
-- {name: EXTERNAL, port: {{ int .root.Values.external.port }}}
-{{- end }}
+{{- include "weir.externalListeners" .root }}
 {{- end }}
 {{- if contains "controller" .set.roles }}
 {{- range include "weir.controllerListeners" .root | splitList "," | sortAlpha }}
 - {name: {{ . }}, port: {{ ternary 9090 9093 (eq . "QUORUM") }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The listeners for external clients. Clients add the offset to the port of each Service. */}}
+{{- define "weir.externalListeners" -}}
+{{- if .Values.external.type }}
+- {name: EXTERNAL, port: {{ int .Values.external.port }}, offset: 0, variable: EXTERNAL}
+{{- if include "weir.migration" . }}
+- {name: SECURE-EXTERNAL, port: 9096, offset: {{ int .Values.external.securePortOffset | default 500 }}, variable: SECURE_EXTERNAL}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -94,8 +104,8 @@ ran. */}}
 {{- $listeners := list }}{{ $advertised := list }}
 {{- range include "weir.listenersOf" . | fromYamlArray }}
 {{- $address := printf "%s:%d" (include "weir.host" $) (int .port) }}
-{{- if eq .name "EXTERNAL" }}
-{{- if kindIs "string" $.id }}{{ $address = "${env:EXTERNAL_@NODE_ID@}" }}{{ else }}{{ $address = include "weir.externalAddress" $ }}{{ end }}
+{{- if and .variable (kindIs "string" $.id) }}{{ $address = printf "${env:%s_@NODE_ID@}" .variable }}
+{{- else if .variable }}{{ $address = include "weir.externalAddress" (dict "root" $.root "id" $.id "offset" .offset) }}
 {{- end }}
 {{- $listeners = append $listeners (printf "%s://:%d" .name (int .port)) }}
 {{- $advertised = append $advertised (printf "%s://%s" .name $address) }}
@@ -114,13 +124,13 @@ advertised.listeners={{ join "," $advertised }}
 {{- with .root.Values.external }}{{ if .firstPort }}{{ add (int .firstPort) $.id }}{{ else }}{{ int .port }}{{ end }}{{ end }}
 {{- end }}
 
-{{/* The address of a node for external clients. */}}
+{{/* The address of a node for external clients: {root, id, offset} */}}
 {{- define "weir.externalAddress" -}}
 {{- $external := .root.Values.external }}{{ $host := include "weir.externalHost" . }}
 {{- if eq $external.type "NodePort" -}}
-{{ $host | default "${env:MACHINE}" }}:{{ add (int $external.firstNodePort) .id }}
+{{ $host | default "${env:MACHINE}" }}:{{ add (int $external.firstNodePort) .id (int .offset) }}
 {{- else -}}
-{{ $host }}:{{ int $external.advertisedPort | default (include "weir.externalPort" .) }}
+{{ $host }}:{{ add (int $external.advertisedPort | default (include "weir.externalPort" .)) (int .offset) }}
 {{- end }}
 {{- end }}
 

@@ -26,5 +26,5 @@ spec:
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
-    - ports: [{port: 9091}, {port: 9092}, {port: 9093}, {port: 9644}{{ if include "weir.migration" . }}, {port: 9090}, {port: 9095}{{ end }}{{ if .Values.external.type }}, {port: {{ int .Values.external.port }}}{{ end }}]
+    - ports: [{port: 9091}, {port: 9092}, {port: 9093}, {port: 9644}{{ if include "weir.migration" . }}, {port: 9090}, {port: 9095}{{ end }}{{ range include "weir.externalListeners" . | fromYamlArray }}, {port: {{ .port }}}{{ end }}]
 {{- end }}

@@ -61,7 +61,7 @@ spec:
   selector: {{- include "weir.podLabels" (dict "root" $ "set" $set) | nindent 4 }}
     apps.kubernetes.io/pod-index: {{ $id | quote }}
   {{- $port := include "weir.externalPort" (dict "root" $ "id" $id) }}
-  {{- include "weir.externalPorts" (dict "external" $external "port" $port "nodePort" (add (int $external.firstNodePort) $id)) | nindent 2 }}
+  {{- include "weir.externalPorts" (dict "root" $ "port" $port "nodePort" (add (int $external.firstNodePort) $id)) | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- if ($external.bootstrap).enabled }}
@@ -74,20 +74,23 @@ metadata: {{- include "weir.metadata" (list . "-external") | nindent 2 }}
 spec:
   selector: {{- include "weir.selector" . | nindent 4 }}
     weir/broker: "true"
-  {{- include "weir.externalPorts" (dict "external" $external "port" (int $external.port) "nodePort" (int $external.bootstrap.nodePort)) | nindent 2 }}
+  {{- include "weir.externalPorts" (dict "root" $ "port" (int $external.port) "nodePort" (int $external.bootstrap.nodePort)) | nindent 2 }}
 {{- end }}
 {{- end }}
 
 {{- define "weir.externalPorts" -}}
-type: {{ .external.type }}
-{{- with and (eq .external.type "LoadBalancer") .external.sourceRanges }}
+{{- $external := .root.Values.external -}}
+type: {{ $external.type }}
+{{- with and (eq $external.type "LoadBalancer") $external.sourceRanges }}
 loadBalancerSourceRanges: {{- toYaml . | nindent 2 }}
 {{- end }}
 ports:
-  - name: external
-    port: {{ .port }}
-    targetPort: external
-    {{- with and (eq .external.type "NodePort") .nodePort }}
-    nodePort: {{ . }}
+  {{- range include "weir.externalListeners" .root | fromYamlArray }}
+  - name: {{ lower .name }}
+    port: {{ add $.port (int .offset) }}
+    targetPort: {{ lower .name }}
+    {{- if and (eq $external.type "NodePort") $.nodePort }}
+    nodePort: {{ add $.nodePort (int .offset) }}
     {{- end }}
+  {{- end }}
 {{- end }}

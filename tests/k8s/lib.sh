@@ -64,7 +64,8 @@ certificate() {
     secret users password="$work/password"
   fi
   weir security certificate "$work/authority" "$release.default" --out "$work/nodes.pem" \
-    --host "*.$release-nodes.default.svc.cluster.local" --host "$release.default.svc.cluster.local" > /dev/null
+    --host "*.$release-nodes.default.svc.cluster.local" --host "$release.default.svc.cluster.local" \
+    --host=10.99.0.{1..5} > /dev/null
   secret nodes tls-combined.pem="$work/nodes.pem" ca.crt="$work/authority/authority.pem"
 }
 
@@ -84,15 +85,28 @@ node_pods() { kubectl get pods -l app.kubernetes.io/name=weir -o jsonpath='{.ite
 broker_ids() { admin broker list | awk 'NR > 1 { printf "%s ", $1 }'; }
 
 # connect PORT [USER]: where and how the load connects from now on
-connect() {
-  local first=${pod##*-}
+connect() { set_client inside "$(address "$1"),$(address "$1" "${pod%-*}-$((${pod##*-} + 1))")" "${@:2}"; }
+
+# connect_external NODE_PORT [USER]: the same for a second client of the load, which takes turns with the first
+connect_external() { set_client outside "10.99.0.1:$1,10.99.0.2:$(($1 + 1))" "${@:2}"; }
+
+set_client() {
   {
-    echo "bootstrap.servers=$(address "$1"),$(address "$1" "${pod%-*}-$((first + 1))")"
-    [ $# = 1 ] || login "$2"
+    echo "bootstrap.servers=$2"
+    [ $# = 2 ] || login "$3"
   } > "$work/next"
-  mv "$work/next" "$work/kcat"
+  mv "$work/next" "$work/$1.kcat"
 }
-kcat() { cluster client kcat -q -F "$work/kcat" "$@"; }
+kcat() { cluster client kcat -q -F "${client:-$work/inside.kcat}" "$@"; }
+
+write_batch() {
+  seq -f "$SRANDOM-%g" 30 > "$work/batch"
+  if kcat -P -t orders -X acks=all -X message.timeout.ms=60000 -X sticky.partitioning.linger.ms=0 -E -l "$work/batch" 2> "$work/kcat.log"; then
+    cat "$work/batch" >> "$work/acknowledged"
+  else
+    tail -n 3 "$work/kcat.log" >> "$work/faults"
+  fi
+}
 
 # Writes numbers to the topic `orders`, and notes partitions that are below their minimum of two in-sync replicas.
 start_load() {
@@ -100,12 +114,7 @@ start_load() {
   touch "$work/acknowledged" "$work/faults"
   (
     while [ ! -e "$work/stop" ]; do
-      seq -f "$SRANDOM-%g" 30 > "$work/batch"
-      if kcat -P -t orders -X acks=all -X message.timeout.ms=60000 -X sticky.partitioning.linger.ms=0 -E -l "$work/batch" 2> "$work/kcat.log"; then
-        cat "$work/batch" >> "$work/acknowledged"
-      else
-        tail -n 3 "$work/kcat.log" >> "$work/faults"
-      fi
+      for client in "$work"/*.kcat; do write_batch; done
       kcat -L -t orders 2> /dev/null | grep -E 'isrs: [0-9]*($|, )' >> "$work/faults" || true
       sleep 0.5
     done

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 pod=weir-node-0
 
-echo '{image: {tag: one}, combined: true, schemaRegistry: {enabled: true}}' > "$work/values.yaml"
+echo '{image: {tag: one}, combined: true, schemaRegistry: {enabled: true}, external: {type: NodePort}}' > "$work/values.yaml"
 secured=(--set security.certificate.secret=nodes --set-json 'security.users={"alice": {"secret": "users", "key": "password"}}')
 
 serial() { openssl x509 -noout -serial; }
@@ -20,6 +20,7 @@ certificate
 helm install --wait
 admin topic create orders --partitions 6 > /dev/null
 connect 9092
+connect_external 31000
 start_load
 
 for stage in listeners nodes; do
@@ -31,9 +32,11 @@ done
 step "the clients move, and security.migration=done closes the ports"
 admin acl add --allow-principal User:alice --operation all --topic orders > /dev/null
 connect 9095 alice
+connect_external 31500 alice
 secured+=(--set security.migration=done)
 helm upgrade --wait "${secured[@]}"
 ! WEIR_BOOTSTRAP=$(address 9092) cluster weir topic list --timeout 3 > /dev/null 2>&1 || fail "port 9092 is open"
+! WEIR_BOOTSTRAP=10.99.0.1:31000 cluster weir topic list --timeout 3 > /dev/null 2>&1 || fail "the external port is open"
 expect 401 subjects https
 expect "[]" subjects https --user "alice:$(cat "$work/password")"
 expect AUTHORIZATION_FAILED as alice topic create other
