@@ -36,7 +36,13 @@ pub(super) fn charge<'a>(
 ) -> Duration {
     let quotas = &broker.client_quotas;
     let limits = &image.client_quotas;
+    if limits.is_empty() {
+        return Duration::ZERO;
+    }
     let now = broker.host.clock().now();
-    let of_client = quotas.charge(limits, cx, now, Rate::ConsumerBytes, bytes as f64);
-    of_client.max(quotas.charge_topics(limits, cx, now, Rate::ConsumerBytes, by_topic))
+    let by_topic: Vec<_> = by_topic.collect();
+    let uncharged = zones::steering::uncharged_bytes(&broker.config, image, cx, by_topic.iter().copied());
+    let of_client =
+        quotas.charge(limits, cx, now, Rate::ConsumerBytes, bytes.saturating_sub(uncharged) as f64);
+    of_client.max(quotas.charge_topics(limits, cx, now, Rate::ConsumerBytes, by_topic.into_iter()))
 }

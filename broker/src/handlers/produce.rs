@@ -128,11 +128,13 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
     let quotas = &broker.client_quotas;
     let limits = &image.client_quotas;
     let now = broker.host.clock().now();
-    let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, cx.request_bytes.into());
     let topics = request.topic_data.iter().filter_map(|topic| {
         let found = broker.resolve(image, cx.version >= NAMES_TOPICS_BY_ID_FROM, &topic.name, topic.topic_id);
         Some((found.ok()?.name.clone(), bytes(topic)))
     });
+    let uncharged = zones::steering::uncharged_bytes(&broker.config, image, cx, topics.clone());
+    let charged = u64::from(cx.request_bytes).saturating_sub(uncharged);
+    let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, charged as f64);
     of_client.max(quotas.charge_topics(limits, cx, now, Rate::ProducerBytes, topics))
 }
 

@@ -1,6 +1,9 @@
 //! Keeps clients in their zone: names the in-sync replica there, the *entry*, as the leader.
 
+use std::borrow::Borrow;
+
 use metadata::{Image, Partition, steering};
+use protocol::Str;
 use protocol::ids::PartitionId;
 use settings::config::BrokerConfig;
 use wire::Context;
@@ -64,4 +67,20 @@ pub fn represented_leader(config: &BrokerConfig, image: &Image, topic: &str, ind
     let partition = image.topics.by_name(topic)?.partition(index)?;
     let follows = partition.has_leader() && partition.leader != config.node_id;
     (follows && partition.isr.contains(&config.node_id)).then_some(partition.leader)
+}
+
+/// The part of a client's bytes that its quota does not count. A quota applies to each broker, and steering leaves the
+/// client the brokers of one zone only.
+pub fn uncharged_bytes(
+    config: &BrokerConfig,
+    image: &Image,
+    cx: &Context,
+    by_topic: impl Iterator<Item = (impl Borrow<Str>, u64)>,
+) -> u64 {
+    if zone_of(config, image, cx, 0).is_none() {
+        return 0;
+    }
+    let steered = by_topic
+        .filter(|(topic, bytes)| *bytes > 0 && steering::is_steered(image, topic.borrow(), config.via));
+    steered.map(|(topic, bytes)| bytes - bytes / steering::leading_zones(image, topic.borrow()) as u64).sum()
 }

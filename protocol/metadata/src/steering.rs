@@ -3,6 +3,8 @@
 //! **Invariant:** brokers and controllers select by these functions alone. The controller raises the leader epoch when
 //! their result changes, because some clients ignore another leader with the same epoch.
 
+use std::collections::BTreeSet;
+
 use crate::zones::Via;
 use crate::{ConfigResource, Image, Mirror, Partition};
 
@@ -40,6 +42,14 @@ pub fn following_entries(image: &Image, partition: &Partition) -> Vec<i32> {
     ids.retain(|id| *id != partition.leader && is_entry(*id));
     ids.sort_unstable();
     ids
+}
+
+/// The number of zones over which the clients of a topic would spread their bytes without steering.
+pub fn leading_zones(image: &Image, topic: &str) -> usize {
+    const SAMPLED_PARTITIONS: usize = 12;
+    let partitions = image.topics.by_name(topic).into_iter().flat_map(|topic| topic.partitions.values());
+    let zones = partitions.take(SAMPLED_PARTITIONS).filter_map(|it| zone_of(image, it.leader));
+    zones.collect::<BTreeSet<_>>().len().max(1)
 }
 
 fn zone_of(image: &Image, id: i32) -> Option<&str> {

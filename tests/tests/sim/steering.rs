@@ -1,6 +1,7 @@
 //! Consumers at followers, and clients that take the follower in their zone for the leader.
 
 mod control_bytes;
+mod quotas;
 
 use std::time::Duration;
 
