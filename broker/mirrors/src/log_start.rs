@@ -2,7 +2,8 @@
 //!
 //! The source reports only its log start offset, not why it advanced. Its retention may be shorter than the copy's, or
 //! misconfigured. Records that the source's retention could have deleted therefore remain until the copy's own
-//! retention expires. Otherwise, the copy advances its log start offset to match.
+//! retention expires. Otherwise, the copy advances its log start offset to match. A standby that has the retention of its
+//! primary always does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ impl LogStarts {
             }
             let topic = &partition.topic;
             let index = id.partition;
-            match is_by_retention(copying, partition, start).await {
+            match outlives_source(copying, partition, start).await {
                 Ok(true) => {
                     self.by_retention.insert(id, start);
                 }
@@ -108,12 +109,15 @@ impl LogStarts {
     }
 }
 
-/// Whether retention at the source could have deleted the records below `start`.
-async fn is_by_retention(
+/// Whether the copy has its own retention, and that of the source could have deleted the records below `start`.
+async fn outlives_source(
     copying: &Copying,
     partition: &Arc<Partition>,
     start: Offset,
 ) -> Result<bool, SyncError> {
+    if copying.standby.is_some() && copying.mirror.syncs_configs {
+        return Ok(false);
+    }
     let time_ms = partition.batch_time_ms(Offset(start.0 - 1)).await;
     let age_ms = age_ms_max(copying.context.host.clock().bounds(), time_ms)?;
     let size_bytes = partition.total_bytes().ok_or(SyncError::UnknownSize)?;

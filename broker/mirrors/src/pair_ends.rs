@@ -4,14 +4,20 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use metadata::pair::calls::{Failure, Report, TopicEnds};
+use metadata::pair::taken_over::{self, TakenOver};
 use metadata::pair::{Pair, Phase};
 use metadata::{Image, Mirror};
-use protocol::InternalTopic;
+use protocol::{CollectMap, InternalTopic};
 use replica::partition::{Partition, Role};
+use storage::Log;
 
 use super::status::CopyState;
 use super::{MirrorContext, Mirrors};
 use crate::local_copy;
+use crate::standby::Importer;
+
+/// More open transactions in one partition would not fit an import. Its rejoin then relies on the leader epochs.
+const ABORTED_MAX: usize = 64;
 
 impl Mirrors {
     /// Adds the partitions that this broker leads to the report. `image` must be applied.
@@ -84,6 +90,9 @@ impl Mirrors {
 /// Stops the copies that this broker leads for a fail-over. With `aborts`, it also aborts their open transactions.
 /// Returns an obstacle.
 pub async fn freeze_copies(context: &MirrorContext, pair: &Pair, aborts: bool) -> Option<String> {
+    if aborts && let Err(why) = Box::pin(store_ends(context, pair)).await {
+        return Some(format!("cannot store the ends of the copies: {why}"));
+    }
     let freeze = |partition: Arc<Partition>| async move {
         let (_, epoch) =
             local_copy::mirror_of(&partition).filter(|(mirror, _)| mirror.as_str() == pair.mirror)?;
@@ -98,4 +107,35 @@ pub async fn freeze_copies(context: &MirrorContext, pair: &Pair, aborts: bool) -
         frozen?.err().map(|why| format!("{}-{}: {why}", partition.topic, partition.id.partition))
     };
     join_all(context.replicas.all().into_iter().map(freeze)).await.into_iter().flatten().next()
+}
+
+/// Stores what the fail-over takes over. This precedes the aborts, and a repetition leaves it as it is.
+async fn store_ends(context: &MirrorContext, pair: &Pair) -> Result<(), Failure> {
+    let image = context.metadata.applied();
+    let epoch_floor = pair.epoch_floor;
+    let read = |partition: Arc<Partition>| async move {
+        local_copy::mirror_of(&partition).filter(|(mirror, _)| mirror.as_str() == pair.mirror)?;
+        let committed = partition.offsets().high_watermark.0;
+        let end = partition.query_log(move |log| end_of(log, epoch_floor, committed));
+        Some((taken_over::key(partition.id), partition.unless_stalled(end).await?.ok()?))
+    };
+    if !image.features.has_weir_formats_4() {
+        return Ok(());
+    }
+    let mut ends: Vec<_> =
+        join_all(context.replicas.all().into_iter().map(read)).await.into_iter().flatten().collect();
+    ends.retain(|(key, now)| taken_over::find(&image, key).is_none_or(|stored| stored.end > now.end));
+    ends.retain(|(_, now)| now.aborted.len() <= ABORTED_MAX);
+    Importer { context, promotion: pair.promotion, origin: None }.store_ends(&ends).await
+}
+
+/// Batches with an epoch from `epoch_floor` on are the markers of the fail-over.
+fn end_of(log: &Log, epoch_floor: i32, committed: i64) -> TakenOver {
+    let epochs = log.leader_epochs();
+    let own = epochs.iter().find(|(epoch, _)| *epoch >= epoch_floor);
+    let end = own.map_or(committed, |(_, start)| committed.min(*start));
+    let last_epoch = epochs.iter().rev().find(|(_, start)| *start < end).map(|(epoch, _)| *epoch);
+    let producers = log.producers().producers().iter();
+    let aborted = producers.filter_map(|(id, it)| Some((*id, it.transaction_first_offset?))).collect_map();
+    TakenOver { end, last_epoch, aborted }
 }

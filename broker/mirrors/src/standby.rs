@@ -24,6 +24,7 @@ use metadata::pair::objects::calls::Reply;
 use metadata::pair::objects::{Kind, notes};
 use metadata::pair::{Pair, Phase};
 
+pub(crate) use self::objects::Importer;
 use super::copying::{Copying, Standby};
 use super::error::SyncError;
 use super::{MirrorContext, Mirrors};

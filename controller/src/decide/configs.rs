@@ -7,7 +7,7 @@ use metadata::deliveries::Author;
 use metadata::documents::RUN_TIME_SETTINGS;
 use metadata::ownership::Requirement;
 use metadata::pair::objects::is_state_of_topic;
-use metadata::{ConfigResource, Record, ResourceType, balancer};
+use metadata::{ConfigResource, Image, Record, ResourceType, balancer};
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
@@ -422,6 +422,11 @@ pub(super) fn alter(
         records.push(Record::from(ClearElrRecord { topic_name, ..Default::default() }));
     }
     Ok(records)
+}
+
+pub(super) fn removal(image: &Image, resource: &ConfigResource) -> Vec<Record> {
+    let names = image.configs.values(resource).into_iter().flat_map(|values| values.keys());
+    names.map(|name| record(resource, name, None)).collect()
 }
 
 pub(super) fn record(resource: &ConfigResource, name: &Str, value: Option<Str>) -> Record {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use metadata::configs::Values;
+use metadata::deletions::{self, KeptTopic};
 use metadata::mirrors::{self, TOPIC_SOURCE_ID};
 use metadata::{ConfigResource, Image, Mirror, Record};
 use protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -28,7 +29,7 @@ pub struct TopicAccess<'a> {
     pub may_delete: &'a dyn Fn(&str) -> bool,
 }
 
-/// DeleteTopics: deletes or rejects each topic separately.
+/// DeleteTopics: deletes or rejects each topic separately. The id of a kept topic ends its grace period.
 pub fn delete_topics(
     context: &Context<'_>,
     request: &DeleteTopicsRequest,
@@ -52,6 +53,14 @@ pub fn delete_topics(
     let by_id: Vec<Uuid> =
         times.keys().filter_map(|named| if let Named::Id(id) = named { Some(*id) } else { None }).collect();
     for (named, times) in times {
+        if let Named::Id(id) = named
+            && KeptTopic::find(context.image, id).is_some_and(|kept| (access.may_delete)(&kept.name))
+        {
+            records.extend(configs::removal(context.image, &KeptTopic::resource(id)));
+            deleted.push(id);
+            responses.push(result(None, id, Ok(())));
+            continue;
+        }
         let topic = match &named {
             Named::Name(name) => context.image.topics.by_name(name),
             Named::Id(id) => context.image.topics.by_id(*id),
@@ -93,12 +102,12 @@ fn proofs(context: &Context<'_>, deleted: &[Uuid]) -> Vec<Record> {
     }
     let resource = ConfigResource::deleted_topics();
     let known = context.image.configs.values(&resource).into_iter().flat_map(|values| values.iter());
-    let mut known: Vec<(i64, &Str)> = known.map(|(id, offset)| (offset.parse().unwrap_or(0), id)).collect();
+    let mut known: Vec<_> = known.map(|(id, proof)| (deletions::offset_of_proof(proof), id)).collect();
     known.sort_unstable();
     known.truncate((known.len() + deleted.len()).saturating_sub(DELETIONS_MAX));
-    let offset = Str::from(context.image.end_offset.to_string());
-    let added =
-        deleted.iter().map(|id| configs::record(&resource, &Str::from(id.to_string()), Some(offset.clone())));
+    let added = deleted.iter().map(|id| {
+        configs::record(&resource, &Str::from(id.to_string()), Some(deletions::proof(context.image, *id)))
+    });
     known.into_iter().map(|(_, id)| configs::record(&resource, id, None)).chain(added).collect()
 }
 

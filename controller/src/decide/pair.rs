@@ -8,7 +8,7 @@ mod settings;
 
 use metadata::deliveries::PAUSED;
 use metadata::pair::calls::{Change, ChangeOutcome, Creation, Failure, Step};
-use metadata::pair::{Pair, Phase, STATE};
+use metadata::pair::{Pair, Phase, STATE, taken_over};
 use metadata::{ConfigResource, Record, ResourceType};
 use protocol::Str;
 
@@ -158,7 +158,10 @@ fn advance(
         }
         _ => vec![state],
     };
-    Ok(parts.into_iter().flatten().collect())
+    let is_next_promotion = new.promotion != old.promotion && !parts.is_empty();
+    let outdated =
+        if is_next_promotion { configs::removal(image, &taken_over::resource()) } else { Vec::new() };
+    Ok(outdated.into_iter().chain(parts.into_iter().flatten()).collect())
 }
 
 /// The disks of a primary that starts may come from a backup. If it repeated an epoch, the standby would take its new

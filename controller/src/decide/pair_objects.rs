@@ -5,10 +5,10 @@ mod protection;
 mod topics;
 
 use metadata::documents::{DocumentChange, DocumentKind, Outcome, TopicChange, Transaction};
-use metadata::pair::Phase;
 use metadata::pair::calls::Failure;
 use metadata::pair::objects::calls::{Import, Imported, ObjectChange, Origin};
 use metadata::pair::objects::{Kind, VALUE, from_json, notes, to_json};
+use metadata::pair::{Phase, taken_over};
 use metadata::{ConfigResource, Delta, Image, Record, ResourceType};
 use protocol::{ErrorCode, Str, bounds};
 
@@ -28,6 +28,8 @@ pub fn import_objects(
         return Decision { records: Vec::new(), response: Err(failure) };
     }
     let mut records = note_records(context.image, import);
+    let ends = import.taken_over.iter().map(|(key, end)| (Str::from(key.as_str()), to_json(end)));
+    records.extend(ends.map(|(key, end)| record(&taken_over::resource(), &key, Some(end.into()))));
     let mut delta = Delta::new(&context.image.with(&records));
     let mut imported = Imported::default();
     for change in &import.changes {

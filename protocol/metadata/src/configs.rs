@@ -42,7 +42,7 @@ impl ResourceType {
     pub const PAIR: ResourceType = ResourceType(106);
     /// The notes of the `balancer`. Clients cannot read or change these resources.
     pub const BALANCER: ResourceType = ResourceType(109);
-    /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
+    /// The `deletions` of topics. Clients cannot read or change these resources.
     pub const DELETED_TOPICS: ResourceType = ResourceType(110);
 }
 

@@ -12,6 +12,7 @@ pub mod comparison;
 pub mod config_layers;
 pub mod configs;
 pub mod credentials;
+pub mod deletions;
 pub mod deliveries;
 mod delta;
 pub mod describe_configs;

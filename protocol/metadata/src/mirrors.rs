@@ -79,7 +79,7 @@ pub struct Mirror {
     pub is_paused: bool,
     /// How long a primary waits for its partner after all controllers were down. None means unlimited.
     pub partner_wait: Option<Duration>,
-    /// How long a standby keeps a topic that was deleted at its primary.
+    /// How long a standby keeps the records of a topic that was deleted at its primary.
     pub deleted_topics_grace_ms: i64,
     pub syncs_configs: bool,
     /// Whether copies get the replication factor and the inherited settings of their source.

@@ -11,6 +11,7 @@
 
 pub mod calls;
 pub mod objects;
+pub mod taken_over;
 mod transitions;
 
 use std::time::Duration;

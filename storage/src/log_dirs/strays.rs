@@ -57,6 +57,11 @@ impl LogDir {
         LogSummary::read(fs, dir)
     }
 
+    /// The topic id of the log in `dir`. None if it cannot be read.
+    pub fn topic_id(fs: &Fs, dir: &Path) -> Option<Uuid> {
+        partition_metadata::read(fs, dir).ok()?
+    }
+
     /// The size of the segments in `dir`.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Tests what a standby gets besides records, and what a mirror reports about a possible loss.
 
 mod checks;
+mod deletions;
 mod saved;
 mod services;
 
@@ -187,19 +188,6 @@ fn a_failover_fences_a_transactional_producer_that_does_not_look_for_its_coordin
         "/topics/0/partitions/0/errorCode",
         fenced,
     );
-}
-
-#[test]
-fn a_deleted_topic_keeps_its_records_for_the_grace_period() {
-    let [east, west] = mirrored("--standby", &[]);
-    east.run("topic delete t");
-    east.cli.create("t", 1);
-    east.cli.produce("t", 20..22);
-    west.await_text("mirror describe dr", "deleted and created again", true);
-    assert_eq!(west.cli.consume("t -f earliest -e").len(), 10);
-    assert_eq!(weir_json(&west.cli.0, "mirror describe dr")["possible_loss_seconds"], Value::Null);
-    west.run("config set mirror dr deleted.topics.grace.ms=0");
-    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
 }
 
 #[test]

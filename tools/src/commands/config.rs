@@ -7,11 +7,13 @@ use admin::configs::{
     APPEND, DEFAULT_CONFIG, DELETE, Entity, EntityKind, SET, SUBTRACT, alterable, describe_configs, effects,
     every_entity, send_or_force, source, word,
 };
+use metadata::mirrors::TOPIC_MIRROR;
 use protocol::CollectMap;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use serde_json::{Value, json};
 
+use super::storage::stray::kept::Recovery;
 use crate::cli::ConfigCommand;
 use crate::output::Output;
 
@@ -162,6 +164,13 @@ pub(super) async fn alter(
             change.into(),
             config.value.as_deref().into(),
         ]);
+    }
+    if entity.kind == EntityKind::Topic
+        && matches!(&configs[..], [only] if only.name == *TOPIC_MIRROR && only.config_operation == DELETE)
+        && let Some(recovery) = Box::pin(Recovery::find(client, &entity.name)).await
+    {
+        output.remarks.notes.extend(Box::pin(recovery.run(client)).await?);
+        return Ok(output);
     }
     // Estimate before the change, because deletion may start immediately.
     for effect in Box::pin(effects::of_change(client, entity, &configs)).await {

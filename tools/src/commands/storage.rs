@@ -12,7 +12,7 @@ use crate::server::read_plan;
 
 mod autoscaling;
 mod rebuild;
-mod stray;
+pub(super) mod stray;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: StorageCommand) -> Result<Output, String> {

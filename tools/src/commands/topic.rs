@@ -5,11 +5,12 @@ use admin::ownership::{self, Ownership};
 use admin::permissions::{self, Operation};
 use admin::reassignments::additions::Additions;
 use admin::wait_limit::WaitLimit;
-use admin::{AdminError, Client, topics, units};
+use admin::{AdminError, Client, ErrorKind, topics, units};
 use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use crate::cli::TopicCommand;
+use crate::commands::storage::stray::kept;
 use crate::commands::{config, restore};
 use crate::output::Output;
 
@@ -150,7 +151,11 @@ async fn delete(client: &Client, names: &[String], force: bool) -> Result<Output
         results.extend(topics::delete_or_force(client, &accepted, force).await?);
     }
     let mut output = Output::new(&["topic", "deleted"]);
-    for (name, result) in results {
+    for (name, mut result) in results {
+        let is_missing = result.as_ref().is_err_and(|why| why.kind() == ErrorKind::NotFound);
+        if is_missing && !client.is_dry_run && kept::end_grace_period(client, &name).await? {
+            result = Ok(());
+        }
         output.row(vec![name.as_str().into(), result.is_ok().into()]);
         match result {
             Ok(()) => output.remarks.notes.extend(ownership.notes(&name)),

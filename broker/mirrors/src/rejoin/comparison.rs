@@ -8,10 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::pair::calls::Failure;
 use metadata::pair::is_saved_topic;
 use metadata::pair::objects::calls::{ObjectCall, reply_in};
-use protocol::ErrorCode;
+use metadata::pair::taken_over::{self, TakenOver};
 use protocol::ids::Offset;
+use protocol::{CollectMap, ErrorCode};
 use replica::partition::Partition;
 use wire::client::saved::Tail;
 use wire::client::{Cluster, ClusterError, EARLIEST, FetchOptions, NamedPartition};
@@ -51,7 +53,14 @@ pub(super) async fn compare(
     }
     // The primary forgets the epochs of deleted records, so the logs may diverge anywhere below its start.
     if common <= primary.offset_for(&partition.topic, partition.id.partition, EARLIEST).await? {
-        return Ok(Some((Tail { verified_from: common, ..tail }, Offset::ZERO)));
+        let tail = Tail { verified_from: common, ..tail };
+        let request = ObjectCall::TakenOver(taken_over::key(partition.id)).request();
+        let tail = match reply_in(&Box::pin(primary.call_any(&request, true)).await?) {
+            Ok((pair, Some(copied))) => narrowed(tail, &epochs, copied, pair.failover_epoch),
+            Ok((_, None)) | Err(Failure::Unsupported) => tail,
+            Err(failure) => return Err(failure.into()),
+        };
+        return Ok(Some((tail, Offset::ZERO)));
     } else if common == tail.offsets.end {
         return Ok(None);
     }
@@ -62,6 +71,24 @@ pub(super) async fn compare(
     // Compaction may have replaced records of both clusters with records of the tail.
     let is_intact = partition.checkpoint().cleaned_to <= common;
     Ok(Some((tail, if is_intact { Offset(common) } else { Offset::ZERO })))
+}
+
+/// Leaves out the records that the fail-over has taken over. `epochs` has the first offset of each local epoch.
+fn narrowed(mut tail: Tail, epochs: &[(i32, i64)], copied: TakenOver, failover_epoch: i32) -> Tail {
+    if epochs.last().is_some_and(|(epoch, _)| *epoch >= failover_epoch) {
+        // This log has followed the primary since then.
+        return tail;
+    }
+    let common = copied.end.min(tail.offsets.end);
+    tail.verified_from = tail.verified_from.min(common);
+    let epoch = epochs.iter().rev().find(|(_, start)| *start < common).map(|(epoch, _)| *epoch);
+    if epoch.is_some() && epoch == copied.last_epoch && common > tail.offsets.start {
+        let start = tail.offsets.start;
+        let aborted = copied.aborted.into_iter().filter(|(_, first)| *first < common);
+        tail.undone = aborted.map(|(producer, first)| (producer, first.max(start))).collect_map();
+        (tail.offsets.start, tail.verified_from) = (common, 0);
+    }
+    tail
 }
 
 async fn has_partition(primary: &Cluster, tail: &Tail) -> Result<bool, ClusterError> {
@@ -88,4 +115,26 @@ async fn common_end(
         }
     }
     Ok(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first saved offset, the first verified one, and the undone transactions of a log with the offsets 10 to 119.
+    fn saved(epochs: &[(i32, i64)], end: i64, last_epoch: Option<i32>) -> (i64, i64, Vec<(i64, i64)>) {
+        let tail = Tail { offsets: 10..120, verified_from: 120, ..Tail::default() };
+        let copied = TakenOver { end, last_epoch, aborted: [(7, 90), (8, 5)].into() };
+        let tail = narrowed(tail, epochs, copied, 1000);
+        (tail.offsets.start, tail.verified_from, tail.undone.into_iter().collect())
+    }
+
+    #[test]
+    fn only_records_that_the_fail_over_took_over_are_left_out() {
+        assert_eq!(saved(&[(3, 10), (4, 111)], 100, Some(3)), (100, 0, vec![(7, 90), (8, 10)]));
+        assert_eq!(saved(&[(2, 10), (9, 50)], 100, Some(3)), (10, 100, vec![]), "restored from a backup");
+        assert_eq!(saved(&[(3, 10)], 100, None), (10, 100, vec![]), "the copy had no epoch");
+        assert_eq!(saved(&[(3, 10)], 5, Some(3)), (10, 5, vec![]), "nothing of this log was copied");
+        assert_eq!(saved(&[(3, 10), (1000, 100)], 100, Some(3)), (10, 120, vec![]), "it has rejoined before");
+    }
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use coordination::group_lag;
+use metadata::deletions::KeptTopic;
 use metadata::pair::objects::calls::ObjectChange;
 use metadata::pair::objects::comparison::Comparison;
 use metadata::pair::objects::{Key, Kind, TOPIC_ID, deleted_ms};
 use metadata::{Image, Mirror, Topic};
-use protocol::bounds;
 use protocol::messages::DeleteTopicsRequest;
 use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::{Uuid, bounds};
 
 use crate::MirrorContext;
 
@@ -23,10 +24,12 @@ pub(crate) async fn expire(context: Arc<MirrorContext>, mirror: Mirror) {
             continue;
         }
         let horizon_ms = clock.bounds().earliest_ms.saturating_sub(mirror.deleted_topics_grace_ms);
-        let is_due = |topic: &&Arc<Topic>| deleted_ms(&image, &topic.name).is_some_and(|ms| ms <= horizon_ms);
-        let due: Vec<_> = image.topics.iter().filter(is_due).collect();
-        for topic in due {
-            delete(&context, topic).await;
+        let marked = image.topics.iter().filter_map(|it| Some((it.id, deleted_ms(&image, &it.name)?)));
+        let kept =
+            KeptTopic::all(&image).into_iter().filter_map(|it| Some((it.id.parse().ok()?, it.deleted_ms)));
+        let due: Vec<_> = marked.chain(kept).filter(|(_, deleted_ms)| *deleted_ms <= horizon_ms).collect();
+        for (id, _) in due {
+            delete(&context, id).await;
         }
     }
 }
@@ -55,7 +58,8 @@ pub(super) async fn lost(
     lost
 }
 
-/// Deletes those without records immediately if the primary has a new topic of the same name.
+/// Deletes a marked copy without records immediately if the primary has a new topic of the same name. From `weir.version`
+/// 4 on, no copy is marked.
 pub(super) async fn make_room(context: &MirrorContext, image: &Image, changes: &[ObjectChange]) {
     for ObjectChange { key, fields } in changes {
         if key.kind == Kind::Topic
@@ -64,7 +68,7 @@ pub(super) async fn make_room(context: &MirrorContext, image: &Image, changes: &
             && fields.get(TOPIC_ID) != Some(&Some(topic.id.to_string()))
             && is_empty(context, topic).await
         {
-            delete(context, topic).await;
+            delete(context, topic.id).await;
         }
     }
 }
@@ -77,12 +81,12 @@ async fn is_empty(context: &MirrorContext, topic: &Topic) -> bool {
 }
 
 /// The next pass repeats it after a failure.
-async fn delete(context: &MirrorContext, topic: &Topic) {
-    let topics = vec![DeleteTopicState { name: None, topic_id: topic.id, ..Default::default() }];
+async fn delete(context: &MirrorContext, topic_id: Uuid) {
+    let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let response =
         context.link.call_once(&DeleteTopicsRequest { topics, timeout_ms, ..Default::default() }).await;
     if response.is_ok_and(|response| response.responses.iter().all(|it| it.error_code == 0)) {
-        logging::info!(topic = %topic.name, "deleted the copy of a topic that was deleted at the primary");
+        logging::info!(%topic_id, "deleted the copy of a topic that was deleted at the primary");
     }
 }

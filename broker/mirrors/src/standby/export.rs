@@ -8,7 +8,7 @@ use metadata::documents::Fields;
 use metadata::pair::calls::Failure;
 use metadata::pair::objects::calls::{Content, Export, ObjectCall, ObjectChange, Origin, encode_reply};
 use metadata::pair::objects::{self, Key, Kind};
-use metadata::pair::{Pair, Phase};
+use metadata::pair::{Pair, Phase, taken_over};
 use metadata::{ConfigResource, Image};
 use protocol::CollectMap;
 use wire::{Context, Operation, Resource};
@@ -52,6 +52,7 @@ impl Mirrors {
                 state,
                 image.configs.value(&ConfigResource::deleted_topics(), &id).is_some(),
             ))),
+            ObjectCall::TakenOver(key) => encode_reply(Ok((state, taken_over::find(&image, &key)))),
             ObjectCall::Streams => {
                 let streams = objects::of(&image).into_iter().filter(|(key, _)| key.kind == Kind::Stream);
                 let streams = streams.map(|(key, fields)| (key.name, fields)).collect_map();

@@ -9,6 +9,7 @@ use metadata::pair::objects::calls::{Export, Import, Imported, ObjectCall, Objec
 use metadata::pair::objects::comparison::Comparison;
 use metadata::pair::objects::notes::{self, Note};
 use metadata::pair::objects::{self, Key, Kind};
+use metadata::pair::taken_over::TakenOver;
 use protocol::CollectMap;
 use protocol::access::{Operation, Permission, ResourceType};
 use protocol::bounds;
@@ -45,7 +46,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
     let image = context.metadata.applied();
     if notes::is_new_standby(&image) {
         Importer { origin: None, ..importer }.store_notes(&own_objects(context, &image)).await?;
-        importer.send(&[], &[]).await?;
+        importer.send(Import::default()).await?;
     }
     let mut refused = BTreeMap::new();
     create_offsets_topic(copying, &image, &mut refused).await?;
@@ -98,10 +99,10 @@ fn own_objects(context: &MirrorContext, image: &Image) -> Vec<(Key, Option<Note>
 
 /// Sends changes to the controller, and waits until this broker has applied them.
 #[derive(Clone, Copy)]
-pub(super) struct Importer<'a> {
-    pub(super) context: &'a MirrorContext,
-    pub(super) promotion: u32,
-    pub(super) origin: Option<Origin>,
+pub(crate) struct Importer<'a> {
+    pub(crate) context: &'a MirrorContext,
+    pub(crate) promotion: u32,
+    pub(crate) origin: Option<Origin>,
 }
 
 impl Importer<'_> {
@@ -109,7 +110,8 @@ impl Importer<'_> {
     pub(super) async fn store(&self, mut changes: &[ObjectChange]) -> Result<Vec<(Key, String)>, Failure> {
         let mut refused = Vec::new();
         while !changes.is_empty() {
-            let imported = self.send(&changes[..fitting(changes)], &[]).await?;
+            let some = changes[..fitting(changes)].to_vec();
+            let imported = self.send(Import { changes: some, ..Import::default() }).await?;
             refused.extend(imported.refused);
             changes = &changes[imported.handled.clamp(1, changes.len())..];
         }
@@ -118,24 +120,26 @@ impl Importer<'_> {
 
     async fn store_notes(&self, notes: &[(Key, Option<Note>)]) -> Result<(), Failure> {
         for some in notes.chunks(IMPORT_OBJECTS_MAX) {
-            self.send(&[], some).await?;
+            self.send(Import { notes: some.to_vec(), ..Import::default() }).await?;
         }
         Ok(())
     }
 
-    async fn send(
-        &self,
-        changes: &[ObjectChange],
-        notes: &[(Key, Option<Note>)],
-    ) -> Result<Imported, Failure> {
+    pub(crate) async fn store_ends(&self, ends: &[(String, TakenOver)]) -> Result<(), Failure> {
+        for some in ends.chunks(IMPORT_OBJECTS_MAX) {
+            self.send(Import { taken_over: some.to_vec(), ..Import::default() }).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, content: Import) -> Result<Imported, Failure> {
         let clock = self.context.host.clock();
         let deadline = clock.now() + bounds::CONTROLLER_OPERATION_TIMEOUT;
         let request_data = console::encode(&Import {
             standby_promotion: self.promotion,
             origin: self.origin,
             now_ms: clock.latest_ms(),
-            changes: changes.to_vec(),
-            notes: notes.to_vec(),
+            ..content
         });
         let envelope = EnvelopeRequest { request_data, ..Default::default() };
         let response = Box::pin(self.context.link.forward(&envelope, deadline)).await;

@@ -5,6 +5,8 @@ mod growth;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use metadata::deletions::KeptTopic;
+use metadata::pair::objects::to_json;
 use mirrors::local_copy;
 use protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LogDirGrowth,
@@ -26,6 +28,7 @@ pub async fn handle(
     request: DescribeLogDirsRequest,
 ) -> Reply<DescribeLogDirsResponse> {
     let operation = match cx.client_id.as_deref() {
+        _ if request.include_kept_configs => Operation::Alter,
         Some(security::COORDINATOR_CLIENT_ID) => Operation::ClusterAction,
         other => metadata::balancer::permission(other, Operation::Describe),
     };
@@ -46,6 +49,11 @@ pub async fn handle(
         response.results.push(result);
     }
     response.lists_strays = request.include_strays;
+    if request.include_strays {
+        let mut kept = KeptTopic::all(&broker.metadata.applied());
+        kept.iter_mut().filter(|_| !request.include_kept_configs).for_each(|it| it.configs.clear());
+        response.kept_topics = to_json(&kept).into();
+    }
     let unusable = broker.log_dirs.unusable().iter().map(|path| DescribeLogDirsResult {
         log_dir: Str::from(absolute(path).to_string_lossy().into_owned()),
         error_code: ErrorCode::KafkaStorageError.code(),

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, Record, Topic};
+use metadata::{Image, Record, Topic, deletions};
+use protocol::Uuid;
 use protocol::ids::PartitionId;
 use storage::LogSummary;
 
@@ -15,6 +16,13 @@ pub(crate) enum Removal {
     Delete,
     /// Unless it has never had a record.
     SetAside,
+}
+
+impl Removal {
+    /// For a topic that a record deletes.
+    pub(crate) fn of_topic(image: &Image, id: Uuid) -> Removal {
+        if deletions::is_kept(image, id) { Removal::SetAside } else { Removal::Delete }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +48,8 @@ impl PastRemovals {
         match record {
             Record::RemoveTopic(removal) => {
                 let Some(topic) = before.topics.by_id(removal.topic_id) else { return };
-                topic.partitions.keys().for_each(|index| self.add(topic, *index, i32::MAX));
+                let removal = Removal::of_topic(before, topic.id);
+                topic.partitions.keys().for_each(|index| self.add(topic, *index, i32::MAX, removal));
             }
             Record::PartitionChange(change) => {
                 let Some(topic) = before.topics.by_id(change.topic_id) else { return };
@@ -50,7 +59,7 @@ impl PastRemovals {
                 if has_node(&change.isr) == Some(true) {
                     self.replicas.entry(id).and_modify(|removed| removed.has_returned = true);
                 } else if has_node(&change.replicas) == Some(false) && partition.replicas.contains(&node_id) {
-                    self.add(topic, id.partition, partition.leader_epoch);
+                    self.add(topic, id.partition, partition.leader_epoch, Removal::Delete);
                 }
                 // A partition without a leader may have lost records, so an operator may need the log.
                 if let Some(removed) = self.replicas.get_mut(&id)
@@ -63,8 +72,8 @@ impl PastRemovals {
         }
     }
 
-    fn add(&mut self, topic: &Topic, partition: i32, last_epoch: i32) {
-        let removed = RemovedReplica { last_epoch, removal: Removal::Delete, has_returned: false };
+    fn add(&mut self, topic: &Topic, partition: i32, last_epoch: i32, removal: Removal) {
+        let removed = RemovedReplica { last_epoch, removal, has_returned: false };
         self.replicas.insert(PartitionId { topic_id: topic.id, partition }, removed);
         self.names.insert((topic.name.to_string(), partition));
     }
@@ -88,7 +97,6 @@ impl PastRemovals {
 
 #[cfg(test)]
 mod tests {
-    use protocol::Uuid;
     use protocol::messages::{PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
     use super::*;

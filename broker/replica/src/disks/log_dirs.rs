@@ -210,7 +210,7 @@ impl LogDirs {
         match dir.disk.run(move |fs| job_dir.files.mark_stray(fs, &name, partition, unique)).await {
             Ok(Ok(path)) => {
                 let to = path.display().to_string();
-                dir.strays.unassigned.lock().push(UnassignedLog { path, topic: topic.clone(), partition });
+                dir.strays.unassigned.lock().insert(UnassignedLog { path, topic: topic.clone(), partition });
                 logging::warn!(
                     topic,
                     partition,

@@ -29,7 +29,7 @@ pub async fn run(logs: &LocalLogs, peers: &Peers) {
             let unassigned = dir.strays.unassigned.lock().clone();
             for log in unassigned {
                 if settle(logs, peers, dir, &log).await.is_some() {
-                    dir.strays.unassigned.lock().retain(|other| *other != log);
+                    dir.strays.unassigned.lock().remove(&log);
                 }
             }
         }

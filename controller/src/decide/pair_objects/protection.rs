@@ -1,5 +1,7 @@
 //! Refuses a change of a shared object outside the primary, where it would be acknowledged and then undone.
 
+use metadata::deletions;
+use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::pair::Phase;
 use metadata::pair::objects::{Key, Kind, notes};
 use metadata::{Acl, Image, Record, ResourceType};
@@ -18,7 +20,9 @@ pub fn check_shared_objects(image: &Image, records: &[Record]) -> Result<(), Ref
     };
     let is_step =
         |record: &Record| matches!(record, Record::Config(it) if it.resource_type == ResourceType::PAIR.0);
+    let recovered: Vec<Key> = records.iter().filter_map(|record| recovered_topic(image, record)).collect();
     let keys = records.iter().filter_map(|record| key_of(image, record));
+    let keys = keys.filter(|key| pair.phase != Phase::Standby || !recovered.contains(key));
     let mut keys = keys.filter(|key| !is_local(image, pair.phase, key)).peekable();
     if keys.peek().is_none() || records.iter().any(is_step) {
         return Ok(());
@@ -30,6 +34,14 @@ pub fn check_shared_objects(image: &Image, records: &[Record]) -> Result<(), Ref
         code,
         format!("{key} can be changed only at the primary of the pair; this cluster is in state {state}"),
     ))
+}
+
+/// A new topic that names a kept one as its source is created for the records of that topic.
+fn recovered_topic(image: &Image, record: &Record) -> Option<Key> {
+    let Record::Config(config) = record else { return None };
+    let source = config.value.as_ref().filter(|_| config.name == *TOPIC_SOURCE_ID)?.parse().ok()?;
+    let is_new = image.topics.id(&config.resource_name).is_none();
+    (is_new && deletions::is_kept(image, source)).then(|| Key::new(Kind::Topic, &config.resource_name))
 }
 
 fn is_local(image: &Image, phase: Phase, key: &Key) -> bool {

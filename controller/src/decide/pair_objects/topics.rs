@@ -1,16 +1,17 @@
 //! Creates and changes the copies of a standby. They have the ids of the primary's topics.
 //!
-//! **Invariant:** no import deletes a topic. It only starts the grace period.
+//! **Invariant:** no import deletes records. It only starts the grace period.
 
 use std::str::FromStr;
 
+use metadata::deletions::KeptTopic;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::pair::objects::calls::ObjectChange;
 use metadata::pair::objects::{DELETED_AT, PARTITIONS, REPLICAS, TOPIC_ID, deleted_ms};
 use metadata::{ConfigResource, Image, Mirror, Record, Topic};
-use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::{CreateTopicsRequest, RemoveTopicRecord};
 use protocol::{Str, Uuid, bounds};
 
 use super::refusal;
@@ -62,7 +63,8 @@ pub(super) fn change(
     let name = change.key.name.as_str();
     let mirror = &image.configs.pair().expect("an import needs a pair").mirror;
     let is_copy = is_copy(image, name);
-    let is_deleted = deleted_ms(image, name).is_some();
+    let deleted_ms = deleted_ms(image, name);
+    let is_deleted = deleted_ms.is_some();
     let set_writer = |writer: &str| {
         vec![record(&ConfigResource::topic(name), &Str::from_static(TOPIC_MIRROR), Some(writer.into()))]
     };
@@ -72,16 +74,27 @@ pub(super) fn change(
             update(context, topic, wanted, random)
         }
         (Some(topic), Some(wanted)) if topic.id == wanted.id && is_deleted => Ok(set_writer(mirror)),
+        (Some(topic), _) if (is_copy || is_deleted) && image.features.has_weir_formats_4() => {
+            Ok(keep(image, topic, deleted_ms.unwrap_or(now_ms)))
+        }
         (Some(_), _) if is_copy => Ok(set_writer(&format!("{DELETED_AT}{now_ms}"))),
         (_, None) => Ok(Vec::new()),
         (Some(_), Some(_)) if is_deleted => Err(refusal(
             "it was deleted and created again at the primary, and the standby keeps the former topic for \
-             deleted.topics.grace.ms: run `weir topic delete` at the standby",
+             deleted.topics.grace.ms: raise weir.version to 4 in the standby, or run `weir topic delete` there",
         )),
         (Some(_), Some(_)) => Err(refusal(
             "the standby has a topic of this name that is not a copy: delete it or add it to topics.exclude",
         )),
     }
+}
+
+/// Removes a topic. Brokers see the other records first, and therefore set its logs aside.
+fn keep(image: &Image, topic: &Topic, deleted_ms: i64) -> Vec<Record> {
+    let resource = KeptTopic::resource(topic.id);
+    let values = KeptTopic::values_of(image, topic, deleted_ms).into_iter();
+    let removal = Record::from(RemoveTopicRecord { topic_id: topic.id, ..Default::default() });
+    values.map(|(name, value)| record(&resource, &name, Some(value))).chain([removal]).collect()
 }
 
 fn create(
@@ -124,7 +137,8 @@ fn create(
     // A former primary may have deleted the topic. That proof would allow deleting its objects in the bucket.
     let proofs = ConfigResource::deleted_topics();
     let revoked = image.configs.value(&proofs, &id).map(|_| record(&proofs, &id, None));
-    Ok(revoked.into_iter().chain(created.records).collect())
+    let unkept = configs::removal(image, &KeptTopic::resource(wanted.id));
+    Ok(revoked.into_iter().chain(unkept).chain(created.records).collect())
 }
 
 /// Partitions come first, so that a refused config does not keep their records from being copied.

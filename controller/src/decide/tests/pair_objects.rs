@@ -40,6 +40,7 @@ fn import_of(primary: &World, standby: &World, secrets_obstacle: Option<&str>) -
         now_ms: 5,
         changes: comparison.changes(),
         notes: comparison.note_changes(&comparison.withheld()),
+        taken_over: Vec::new(),
     }
 }
 

@@ -23,8 +23,8 @@ pub const PARTITIONS: &str = "partitions";
 pub const REPLICAS: &str = "replicas";
 /// The only field of a default or an ACL.
 pub const VALUE: &str = "value";
-/// With a time in milliseconds, the `weir.mirror` of a topic that was deleted at the primary. No mirror has this name,
-/// so the topic is read-only.
+/// With a time in milliseconds, the `weir.mirror` of a topic that was deleted at the primary before `weir.version` 4. No
+/// mirror has this name, so the topic is read-only.
 pub const DELETED_AT: &str = "deleted-at-";
 
 /// The beginnings of the defaults that describe the machines or the bucket of one cluster.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use admin::client::{Client, check_code};
 use admin::cluster_state;
 use admin::words::format_bytes;
+use metadata::deletions::KeptTopic;
 use protocol::messages::describe_log_dirs_response::StrayLog;
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use protocol::{Str, Uuid};
@@ -14,6 +15,7 @@ use crate::cli::{StrayArgs, StrayCommand};
 use crate::output::Output;
 
 mod adopt;
+pub(crate) mod kept;
 
 /// Values of `StrayAction`.
 const DISCARD: i8 = 1;
@@ -47,15 +49,18 @@ impl Stray {
 }
 
 /// The stray logs of a cluster.
+#[derive(Default)]
 struct Found {
     strays: Vec<Stray>,
     /// The brokers, log dirs and logs that could not be read.
     gaps: Vec<String>,
     topic_ids: BTreeMap<Str, Uuid>,
+    /// The deleted topics whose grace period has not ended, by id.
+    kept: BTreeMap<String, KeptTopic>,
 }
 
 pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, String> {
-    let found = Found::read(client, args.broker).await?;
+    let found = Found::read(client, args.broker, false).await?;
     match args.command {
         StrayCommand::List => {
             let mut output = found.table(client, &found.strays);
@@ -84,9 +89,9 @@ fn is_of_topic(log: &StrayLog, topic: &str) -> bool {
 }
 
 impl Found {
-    async fn read(client: &Client, only: Option<i32>) -> Result<Found, String> {
+    async fn read(client: &Client, only: Option<i32>, with_configs: bool) -> Result<Found, String> {
         let topic_ids = client.topic_names().await?.into_iter().map(|(id, name)| (name, id)).collect();
-        let mut found = Found { strays: Vec::new(), gaps: Vec::new(), topic_ids };
+        let mut found = Found { topic_ids, ..Found::default() };
         let mut brokers = cluster_state::brokers(client).await?;
         brokers.retain(|id, _| only.is_none_or(|only| only == *id));
         if let Some(id) = only.filter(|_| brokers.is_empty()) {
@@ -95,7 +100,7 @@ impl Found {
         for (id, broker) in brokers {
             let listed = match broker.is_fenced {
                 true => Err("it is down".to_owned()),
-                false => found.add(client, id).await,
+                false => found.add(client, id, with_configs).await,
             };
             found
                 .gaps
@@ -104,9 +109,13 @@ impl Found {
         Ok(found)
     }
 
-    async fn add(&mut self, client: &Client, broker: i32) -> Result<(), String> {
-        let request =
-            DescribeLogDirsRequest { topics: Some(Vec::new()), include_strays: true, ..Default::default() };
+    async fn add(&mut self, client: &Client, broker: i32, with_configs: bool) -> Result<(), String> {
+        let request = DescribeLogDirsRequest {
+            topics: Some(Vec::new()),
+            include_strays: true,
+            include_kept_configs: with_configs,
+            ..Default::default()
+        };
         let response = client.call_broker(broker, &request).await?;
         check_code("its log directories", response.error_code, None)?;
         if !response.lists_strays {
@@ -115,6 +124,8 @@ impl Found {
         for dir in response.results.iter().filter(|dir| dir.error_code != 0) {
             self.gaps.push(format!("cannot read the log dir {} of broker {broker}", dir.log_dir));
         }
+        let kept: Vec<KeptTopic> = serde_json::from_slice(&response.kept_topics).unwrap_or_default();
+        self.kept.extend(kept.into_iter().map(|it| (it.id.clone(), it)));
         for log in response.strays {
             if !log.failure.is_empty() {
                 self.gaps.push(format!("cannot read {} on broker {broker}: {}", log.name, log.failure));
@@ -165,6 +176,7 @@ impl Found {
         let now_ms = client.host.clock().wall_ms();
         for Stray { broker, log } in strays {
             let topic_state = match self.topic_ids.get(&log.topic) {
+                _ if self.kept.contains_key(&log.topic_id.to_string()) => "deleted",
                 None => "missing",
                 Some(id) if *id == log.topic_id => "exists",
                 Some(_) => "other-id",
@@ -234,7 +246,8 @@ mod tests {
             }
         };
         let strays = vec![stray(1, 214, 1), stray(2, 213, 2), stray(3, 214, 3)];
-        let found = Found { strays, gaps: Vec::new(), topic_ids: [("t".repeat(248).into(), Uuid(3))].into() };
+        let found =
+            Found { strays, topic_ids: [("t".repeat(248).into(), Uuid(3))].into(), ..Found::default() };
         let brokers: Vec<i32> = found.of_topic(&"t".repeat(249)).iter().map(|it| it.broker).collect();
         assert_eq!(brokers, [1]);
     }

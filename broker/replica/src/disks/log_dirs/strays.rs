@@ -1,6 +1,7 @@
 //! Counts and describes the stray logs of a log dir. Replicas and operators create and remove them at any time, so the
 //! directory is the only record.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,12 +9,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::{Clock, Fs, Mutex};
+use metadata::{Image, deletions};
 use protocol::Str;
 use protocol::messages::describe_log_dirs_response::StrayLog;
 use settings::cordoned_dirs::absolute;
 use storage::LogDir;
 
 use super::{Dir, LogDirs};
+use crate::cluster::metadata_cache::MetadataCache;
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -24,11 +27,12 @@ pub struct Strays {
     bytes: AtomicU64,
     /// Held while a stray log is adopted or discarded.
     pub turn: tokio::sync::Mutex<()>,
-    /// The logs that this incarnation has set aside because they were no longer assigned to it; see `obsolete_strays.rs`.
-    pub(crate) unassigned: Mutex<Vec<UnassignedLog>>,
+    /// The logs that `obsolete_strays.rs` checks: those that this incarnation has set aside because they were no longer
+    /// assigned to it, and those of kept topics that have expired.
+    pub(crate) unassigned: Mutex<BTreeSet<UnassignedLog>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct UnassignedLog {
     pub(crate) path: PathBuf,
     pub(crate) topic: String,
@@ -47,27 +51,42 @@ impl Strays {
 
 impl LogDirs {
     /// Runs until the broker stops.
-    pub async fn count_strays(&self, clock: &Clock) {
+    pub async fn count_strays(&self, clock: &Clock, metadata: &MetadataCache) {
         loop {
-            join_all(self.all().filter(|dir| dir.is_usable()).map(Dir::count_strays)).await;
+            let image = metadata.current();
+            join_all(self.all().filter(|dir| dir.is_usable()).map(|dir| dir.count_strays(&image))).await;
+            drop(image);
             clock.sleep(COUNT_INTERVAL).await;
         }
     }
 }
 
 impl Dir {
-    /// Keeps the last count if the dir cannot be read.
-    pub async fn count_strays(self: &Arc<Self>) {
-        let path = self.files.path().to_owned();
-        let count = move |fs: &Fs| {
-            let strays = LogDir::stored_logs(fs, &path).ok()?.into_iter().filter(|log| log.is_stray);
-            let sizes = strays.map(|log| LogDir::segment_bytes(fs, &path.join(log.name)).unwrap_or(0));
-            Some(sizes.fold((0, 0), |(logs, bytes), size| (logs + 1, bytes + size)))
+    /// Keeps the last count if the dir cannot be read. The logs of kept topics need no operator while a pair can end their
+    /// grace period.
+    pub async fn count_strays(self: &Arc<Self>, image: &Image) {
+        let dir = self.files.path().to_owned();
+        let list = move |fs: &Fs| {
+            let strays = LogDir::stored_logs(fs, &dir).ok()?.into_iter().filter(|log| log.is_stray);
+            let found = strays.map(|log| {
+                let path = dir.join(log.name);
+                let (id, bytes) =
+                    (LogDir::topic_id(fs, &path), LogDir::segment_bytes(fs, &path).unwrap_or(0));
+                (UnassignedLog { path, topic: log.topic, partition: log.partition }, id, bytes)
+            });
+            Some(found.collect::<Vec<_>>())
         };
-        if let Some(Ok(Some((logs, bytes)))) = self.unless_stalled(self.disk.read_slow(count)).await {
-            self.strays.logs.store(logs, Ordering::Relaxed);
-            self.strays.bytes.store(bytes, Ordering::Relaxed);
+        let Some(Ok(Some(found))) = self.unless_stalled(self.disk.read_slow(list)).await else { return };
+        let (mut logs, mut total_bytes) = (0, 0);
+        for (log, topic_id, bytes) in found {
+            match topic_id {
+                Some(id) if deletions::has_expired(image, id) => self.strays.unassigned.lock().extend([log]),
+                Some(id) if deletions::is_kept(image, id) && image.configs.pair().is_some() => {}
+                _ => (logs, total_bytes) = (logs + 1, total_bytes + bytes),
+            }
         }
+        self.strays.logs.store(logs, Ordering::Relaxed);
+        self.strays.bytes.store(total_bytes, Ordering::Relaxed);
     }
 
     /// None if the dir cannot be read.

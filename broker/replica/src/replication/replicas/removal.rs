@@ -39,7 +39,9 @@ impl Replicas {
         for id in &changes.removed_topics {
             if let Some(topic) = before.topics.by_id(*id) {
                 let indexes: Vec<i32> = topic.partitions.iter().map(|(index, _)| *index).collect();
-                self.remove(image, topic.id, &indexes, Removal::of(changes)).await;
+                let removal =
+                    if changes.has_snapshot { Removal::SetAside } else { Removal::of_topic(image, topic.id) };
+                self.remove(image, topic.id, &indexes, removal).await;
             }
         }
     }
@@ -209,7 +211,7 @@ async fn remove_log(
             }
             Ok(Ok(Renamed::SetAside(path))) => {
                 let to = path.display().to_string();
-                dir.strays.unassigned.lock().push(UnassignedLog {
+                dir.strays.unassigned.lock().insert(UnassignedLog {
                     path,
                     topic: topic.to_string(),
                     partition: index,

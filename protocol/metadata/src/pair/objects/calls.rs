@@ -13,6 +13,7 @@ use super::notes::Note;
 use super::{Fields, Key, to_json};
 use crate::pair::Pair;
 use crate::pair::calls::Failure;
+use crate::pair::taken_over::TakenOver;
 
 /// A call to a broker. It needs ALTER on the cluster.
 #[derive(Clone, Serialize, Deserialize)]
@@ -27,6 +28,8 @@ pub enum ObjectCall {
     Drill,
     /// Returns whether this cluster has deleted the topic with this id.
     HasDeleted(String),
+    /// Returns the `TakenOver` with this key, if there is one.
+    TakenOver(String),
     /// Returns the fields of all streams, by name.
     Streams,
     /// Stores the shards with which streams continue after a fail-over.
@@ -99,7 +102,7 @@ pub struct ObjectChange {
 }
 
 /// A request to the controller of a standby.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Import {
     /// The promotion that the standby knows.
     pub standby_promotion: u32,
@@ -108,6 +111,9 @@ pub struct Import {
     pub now_ms: i64,
     pub changes: Vec<ObjectChange>,
     pub notes: Vec<(Key, Option<Note>)>,
+    /// Only during a fail-over.
+    #[serde(default)]
+    pub taken_over: Vec<(String, TakenOver)>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

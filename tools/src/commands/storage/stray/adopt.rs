@@ -23,7 +23,7 @@ use super::{ADOPT, Stray};
 use crate::output::Output;
 
 /// The settings of a new topic. The defaults could delete the adopted records at once.
-const KEEP_EVERYTHING: [(&str, &str); 3] =
+pub(super) const KEEP_EVERYTHING: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
 /// One stray log and its partition.

@@ -1,0 +1,145 @@
+//! Tests that a standby shows what its primary shows, and that it can give back what the primary has deleted.
+
+use protocol::ApiKey;
+use serde_json::{Value, json};
+use tests::command::{Cli, weir_json};
+use tests::process::{Node, requests};
+
+use super::{SMALL, Site, WAIT, mirrored};
+
+const RECOVER: &str = "config delete topic t weir.mirror";
+
+fn values(site: &Site, topic: &str) -> Vec<String> {
+    let output = site.run(&format!("consume {topic} -f earliest -e"));
+    let mut values: Vec<String> = output.lines().map(str::to_owned).collect();
+    values.sort();
+    values
+}
+
+fn await_strays(site: &Site, states: &Value) {
+    site.cli.await_rows("storage stray list", &["topic_state"], states);
+}
+
+#[test]
+fn a_recreated_topic_is_copied_at_once_and_the_former_one_is_recovered_beside_it() {
+    let [mut east, west] = mirrored("--standby", &[]);
+    east.run("config set topic t max.message.bytes=54321 retention.ms=3600000");
+    west.await_text("config describe topic t", "54321", true);
+    let former = values(&east, "t");
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.produce("t", 20..22);
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+    west.await_ready();
+
+    for _ in 0..2 {
+        let output = west.cli.run(RECOVER);
+        assert!(output.code == 0 && output.err.contains("as t-recovered,"), "{output:?}");
+        assert_eq!(values(&west, "t-recovered"), former);
+    }
+    let settings = west.run("config describe topic t-recovered");
+    assert!(settings.contains("54321") && !settings.contains("3600000"), "{settings}");
+
+    east.node.kill();
+    west.run("mirror failover dr --execute");
+    west.cli.produce("t", 22..24);
+    assert_eq!(values(&west, "t").len(), 4);
+}
+
+#[test]
+fn a_deleted_topic_stays_deleted_after_a_switchover_until_it_is_recovered() {
+    let [east, mut west] = mirrored("--standby", &[]);
+    let former = values(&east, "t");
+    east.run("topic delete t");
+    west.run("mirror switchover dr --execute");
+    assert_eq!(west.cli.rows("topic list", &["topic"]), json!([]));
+
+    west.node.kill();
+    Node::launch_all(std::slice::from_mut(&mut west.node));
+    await_strays(&west, &json!([["deleted"], ["deleted"]]));
+    west.await_text("mirror list", "primary", true);
+    assert!(!west.cli.run("cluster health").out.contains("stray"));
+    west.run(RECOVER);
+    assert_eq!(values(&west, "t"), former);
+    east.cli.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
+}
+
+#[test]
+fn the_grace_period_ends_by_time_or_by_a_command() {
+    let [east, west] = mirrored("--standby", &[]);
+    east.run("produce other -v 1");
+    west.await_text("consume other -f earliest -e --format =%v", "=1", true);
+    east.run("topic delete t other");
+    await_strays(&west, &json!([["deleted"], ["deleted"], ["deleted"]]));
+    west.run("topic delete other");
+    assert_eq!(west.cli.run("config delete topic other weir.mirror").code, 1);
+    assert!(west.cli.run(&format!("{RECOVER} --dry-run")).err.contains("would be recovered as t"));
+    west.run("config set mirror dr deleted.topics.grace.ms=0");
+    await_strays(&west, &json!([]));
+}
+
+#[test]
+fn a_broker_that_missed_the_deletion_keeps_its_log_and_a_recovery_restores_the_replicas() {
+    let east = Node::cluster(1, &[&["cluster.id=east"][..], &SMALL].concat()).remove(0);
+    let east = Site { cli: Cli(east.bootstrap()), node: east };
+    let mut nodes =
+        Node::cluster(3, &[&["cluster.id=west", "default.replication.factor=3"][..], &SMALL].concat());
+    let west = Cli(nodes[0].bootstrap());
+    east.cli.create("t", 1);
+    east.cli.produce("t", 0..10);
+    let file = east.node.dir.path().join("link.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", east.cli.0)).unwrap();
+    west.run(&format!("mirror create dr --standby --from {}", file.display())).out();
+    west.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
+
+    nodes[2].stop();
+    east.run("topic delete t");
+    west.await_rows("topic list", &["topic"], &json!([]));
+    Node::launch_all(&mut nodes[2..]);
+    west.await_rows("storage stray list", &["topic_state"], &json!(vec![["deleted"]; 6]));
+    west.run(RECOVER).out();
+    west.await_rows("topic list", &["topic", "replication_factor"], &json!([["t", 3]]));
+    assert_eq!(west.consume("t -f earliest -e").len(), 10);
+}
+
+#[test]
+fn below_version_4_a_deleted_topic_stays_visible_and_leaves_after_the_upgrade() {
+    let [east, west] = mirrored("--standby", &[]);
+    let unsafe_downgrade = json!({"feature": "weir.version", "maxVersionLevel": 3, "upgradeType": 3});
+    let request = json!({"timeoutMs": 5000, "featureUpdates": [unsafe_downgrade]});
+    requests::send_until(&west.node, ApiKey::UpdateFeatures, &request, "/errorCode", 0);
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.produce("t", 20..22);
+    west.await_text("mirror describe dr", "deleted and created again", true);
+    assert_eq!(west.cli.consume("t -f earliest -e").len(), 10);
+    assert_eq!(weir_json(&west.cli.0, "mirror describe dr")["possible_loss_seconds"], Value::Null);
+    west.run("cluster features set weir.version=4");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+    west.run(RECOVER);
+    assert_eq!(values(&west, "t-recovered").len(), 10);
+}
+
+#[test]
+fn a_standby_follows_the_start_of_its_primary_whatever_has_moved_it() {
+    // Neither cluster applies the retention, but it could explain the deletion.
+    let [east, west] = mirrored("--standby", &["log.initial.task.delay.ms=3600000"]);
+    east.run("config set topic t retention.ms=1");
+    east.run("topic delete-records t --before 3");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[2], [2]]));
+}
+
+#[test]
+fn a_rejoin_saves_only_the_lost_records_after_the_primary_has_deleted_the_common_ones() {
+    let [east, west] = mirrored("--standby", &[]);
+    west.run("mirror pause dr");
+    east.cli.produce("t", 10..14);
+    west.run("mirror failover dr --force --execute");
+    west.cli.produce("t", 100..120);
+    west.run("topic delete-records t --before 12");
+    west.run("mirror rejoin dr --execute");
+    let saved = west.cli.rows("mirror replay dr", &["topic", "records"]);
+    assert_eq!(saved, json!([["t", 2], ["t", 2]]));
+    assert!(west.cli.run("mirror replay dr --execute").err.contains("appended 4 record(s)"));
+    WAIT.until("the former primary follows", || values(&east, "t") == values(&west, "t"));
+}
