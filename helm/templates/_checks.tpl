@@ -125,6 +125,12 @@ names the value and the fix. */}}
 {{- else if hasKey $seen $address }}
 {{- fail (printf "several brokers would advertise %s: %s" $address ($advice | default "put {id} into external.host, or set external.firstPort")) }}
 {{- end }}
+{{- if gt (splitList ":" $address | last | int) 65535 }}
+{{- fail (printf "broker %d would advertise %s, which is no port: %s" $id $address ($advice | default "use lower ports")) }}
+{{- end }}
+{{- if and $offset (eq $external.type "NodePort") (lt (add (int $external.firstNodePort) $id) 32768) (gt (add (int $external.firstNodePort) $id $offset) 32767) }}
+{{- fail (printf "the secured node port of broker %d would be above 32767: %s" $id $advice) }}
+{{- end }}
 {{- $_ := set $seen $address true }}
 {{- $port := add (int $external.firstNodePort) $id $offset | toString }}
 {{- if and (eq $external.type "NodePort") (hasKey $nodePorts $port) }}
@@ -136,7 +142,9 @@ names the value and the fix. */}}
 {{- end }}
 {{- with and (eq (toString $external.type) "NodePort") ($external.bootstrap).nodePort }}{{ $first := int . }}
 {{- range include "weir.externalListeners" $ | fromYamlArray }}{{ $port := add $first (int .offset) | toString }}
-{{- if hasKey $nodePorts $port }}
+{{- if and (lt $first 32768) (gt (int $port) 32767) }}
+{{- fail "external.bootstrap.nodePort plus external.securePortOffset is above 32767: lower one of them" }}
+{{- else if hasKey $nodePorts $port }}
 {{- fail (printf "external.bootstrap.nodePort %s the port of broker %d: use another" (ternary "is" "plus external.securePortOffset is" (empty .offset)) (get $nodePorts $port)) }}
 {{- end }}
 {{- end }}
@@ -157,7 +165,7 @@ names the value and the fix. */}}
 {{- if and $security.externalSecret (not (hasSuffix "SSL" $protocol)) }}
 {{- fail (printf "security.externalSecret requires TLS, but external clients use %s: set security.externalProtocol=SASL_SSL" $protocol) }}
 {{- end }}
-{{- $isNamed := or $external.host $security.certificate.hosts $security.externalSecret $security.certificate.secret }}
+{{- $isNamed := or $external.host $external.hosts $security.certificate.hosts $security.externalSecret $security.certificate.secret }}
 {{- if and (hasSuffix "SSL" $protocol) (not $isNamed) }}
 {{- fail "the certificate would not include the addresses that external clients connect to: set external.host, or the addresses in security.certificate.hosts" }}
 {{- end }}

@@ -7,7 +7,8 @@
 {{- $size := $values.volume.size }}
 {{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
 {{- $size = (index .spec.volumeClaimTemplates 0).spec.resources.requests.storage }}
-{{- if and .status (lt (int .status.readyReplicas) (int .spec.replicas)) (not (or $.Values.upgradeWhileDegraded $.Values.offline)) }}
+{{- $isOffline := or $.Values.offline (contains "[\"server\",\"--idle\"]" (toJson .spec.template)) }}
+{{- if and .status (lt (int .status.readyReplicas) (int .spec.replicas)) (not (or $.Values.upgradeWhileDegraded $isOffline)) }}
 {{- include "weir.checkPodsReady" (dict "root" $ "name" $name "first" $set.first "count" (min .spec.replicas $set.replicas)) }}
 {{- end }}
 {{- end }}

@@ -43,3 +43,28 @@ tests:
   - it: the operator can allow it
     set: {upgradeWhileDegraded: true}
     asserts: [{hasDocuments: {count: 2}}]
+---
+suite: the end of offline=true while a pod is not ready
+release: {name: weir, namespace: kafka, upgrade: true}
+templates: [nodes.yaml]
+kubernetesProvider:
+  scheme:
+    apps/v1/StatefulSet: {gvr: {group: apps, version: v1, resource: statefulsets}, namespaced: true}
+    v1/ConfigMap: {gvr: {version: v1, resource: configmaps}, namespaced: true}
+    v1/Pod: {gvr: {version: v1, resource: pods}, namespaced: true}
+  objects:
+    - apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: weir-controller, namespace: kafka}
+      spec:
+        replicas: 3.0
+        template: {spec: {containers: [{args: [server, --idle]}]}}
+        volumeClaimTemplates: [{spec: {resources: {requests: {storage: 10Gi}}}}]
+      status: {readyReplicas: 1.0}
+    - apiVersion: v1
+      kind: Pod
+      metadata: {name: weir-controller-2, namespace: kafka}
+      status: {conditions: [{type: Ready, status: "True"}]}
+tests:
+  - it: the upgrade is accepted, because it can stop no node
+    asserts: [{hasDocuments: {count: 2}}]

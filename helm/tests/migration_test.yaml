@@ -30,3 +30,21 @@ tests:
     set: {external.bootstrap.nodePort: 30600}
     template: *checks
     asserts: [{failedTemplate: {errorPattern: "nodePort plus external.securePortOffset is the port of broker 100"}}]
+  - it: a secured node port stays in the range of Kubernetes
+    set: {external.firstNodePort: 32300}
+    template: *checks
+    asserts: [{failedTemplate: {errorPattern: "secured node port of broker 100 would be above 32767"}}]
+  - it: so does that of the bootstrap Service
+    set: {external.bootstrap.nodePort: 32400}
+    template: *checks
+    asserts: [{failedTemplate: {errorPattern: "securePortOffset is above 32767"}}]
+  - it: a secured port is a port
+    set: {external: {type: LoadBalancer, host: "b{id}.example.com", port: 65100}}
+    template: *checks
+    asserts: [{failedTemplate: {errorPattern: "65600, which is no port"}}]
+  - it: the hosts of single brokers are enough for a certificate from an issuer
+    set:
+      security.certificate: {secret: "", issuer: {name: ca}}
+      external.hosts: {"100": a.example.com, "101": b.example.com, "102": c.example.com}
+    template: *checks
+    asserts: [{notFailedTemplate: {}}]
