@@ -6,6 +6,7 @@
 
 mod groups;
 mod log_ins;
+mod mirrors;
 mod services;
 
 use std::collections::BTreeMap;
@@ -97,6 +98,22 @@ fn directories_of_released_services_open_whole() {
 #[test]
 fn buckets_of_released_services_restore_a_lost_cluster() {
     releases_with(&SERVICES).iter().for_each(|release| services::restore(release));
+}
+
+#[test]
+fn directories_of_released_mirrors_and_pairs_continue() {
+    match std::env::var("RELEASED") {
+        Ok(release) => mirrors::write_mirrors(&root().join("tests/released").join(release)),
+        Err(_) => releases_with(&mirrors::MIRRORS).iter().for_each(|release| mirrors::open_mirrors(release)),
+    }
+}
+
+#[test]
+fn directories_of_released_parcels_and_bundles_continue() {
+    match std::env::var("RELEASED") {
+        Ok(release) => mirrors::write_parcels(&root().join("tests/released").join(release)),
+        Err(_) => releases_with(&mirrors::PARCELS).iter().for_each(|release| mirrors::open_parcels(release)),
+    }
 }
 
 fn releases_with(kind: &Kind) -> Vec<PathBuf> {
