@@ -54,11 +54,14 @@ pub fn delete_topics(
         times.keys().filter_map(|named| if let Named::Id(id) = named { Some(*id) } else { None }).collect();
     for (named, times) in times {
         if let Named::Id(id) = named
-            && KeptTopic::find(context.image, id).is_some_and(|kept| (access.may_delete)(&kept.name))
+            && let Some(kept) = KeptTopic::find(context.image, id)
         {
-            records.extend(configs::removal(context.image, &KeptTopic::resource(id)));
-            deleted.push(id);
-            responses.push(result(None, id, Ok(())));
+            let outcome = check(&named, times, Some(&kept.name), false, access);
+            if outcome.is_ok() {
+                records.extend(configs::removal(context.image, &KeptTopic::resource(id)));
+                deleted.push(id);
+            }
+            responses.push(result(None, id, outcome));
             continue;
         }
         let topic = match &named {

@@ -18,6 +18,8 @@ use crate::{ConfigResource, Image, ResourceType, Topic};
 
 const NAME: &str = "name";
 const DELETED_MS: &str = "deleted";
+/// With the index of a partition, the name of its log start offset. A stray log does not record it.
+pub const START_OF: &str = "start-of-";
 /// The end of the proof of a topic that was kept. A proof begins with the offset of the metadata.
 const WAS_KEPT: &str = " kept";
 
@@ -64,7 +66,8 @@ impl KeptTopic {
 
     fn parse(id: &str, values: &Values) -> Option<KeptTopic> {
         let mut configs = BTreeMap::new();
-        configs.extend(values.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        let values = values.iter().filter(|(name, _)| !name.starts_with(START_OF));
+        configs.extend(values.map(|(name, value)| (name.to_string(), value.to_string())));
         Some(KeptTopic {
             id: id.to_owned(),
             name: configs.remove(NAME)?,
@@ -78,6 +81,17 @@ impl KeptTopic {
 
 pub fn is_kept(image: &Image, id: Uuid) -> bool {
     image.configs.values(&KeptTopic::resource(id)).is_some()
+}
+
+/// Only the mirror of a pair ends a grace period.
+pub fn will_expire(image: &Image, id: Uuid) -> bool {
+    is_kept(image, id) && image.configs.pair().is_some()
+}
+
+/// The offset below which the records of a kept topic were already deleted. It is 0 for all other topics.
+pub fn start_offset(image: &Image, id: Uuid, partition: i32) -> i64 {
+    let start = image.configs.value(&KeptTopic::resource(id), &format!("{START_OF}{partition}"));
+    start.and_then(|start| start.parse().ok()).unwrap_or(0)
 }
 
 /// Whether the topic was kept, and its grace period has ended. Its stray logs are then obsolete.

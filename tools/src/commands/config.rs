@@ -168,8 +168,9 @@ pub(super) async fn alter(
     if entity.kind == EntityKind::Topic
         && matches!(&configs[..], [only] if only.name == *TOPIC_MIRROR && only.config_operation == DELETE)
         && let Some(recovery) = Box::pin(Recovery::find(client, &entity.name)).await
+        && !releases_copy(client, entity, &configs).await
     {
-        output.remarks.notes.extend(Box::pin(recovery.run(client)).await?);
+        output.remarks.notes.extend(Box::pin(recovery.run(client, force)).await?);
         return Ok(output);
     }
     // Estimate before the change, because deletion may start immediately.
@@ -184,6 +185,13 @@ pub(super) async fn alter(
     }
     send_or_force(client, entity, configs, client.is_dry_run, force).await?;
     Ok(output)
+}
+
+/// Whether deleting `weir.mirror` has its ordinary effect on the live topic. A pair refuses that for its copies.
+async fn releases_copy(client: &Client, topic: &Entity, deletion: &[AlterableConfig]) -> bool {
+    let present = described(client, topic, &[TOPIC_MIRROR]).await.unwrap_or_default();
+    present.iter().any(|it| it.value.as_ref().is_some_and(|mirror| !mirror.is_empty()))
+        && send_or_force(client, topic, deletion.to_vec(), true, true).await.is_ok()
 }
 
 /// A note for each setting that a broker of Weir would store, but not read.

@@ -1,9 +1,10 @@
 //! Deletes the copies of topics that were deleted at the primary.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use coordination::group_lag;
-use metadata::deletions::KeptTopic;
+use metadata::deletions::{KeptTopic, START_OF};
 use metadata::pair::objects::calls::ObjectChange;
 use metadata::pair::objects::comparison::Comparison;
 use metadata::pair::objects::{Key, Kind, TOPIC_ID, deleted_ms};
@@ -13,6 +14,9 @@ use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::{Uuid, bounds};
 
 use crate::MirrorContext;
+
+/// Each is a record of one decision.
+const STARTS_MAX: usize = bounds::CONTROLLER_PROPOSAL_RECORDS_MAX / 2;
 
 /// Deletes them after the grace period, also if this cluster was promoted meanwhile. Runs until it is aborted.
 pub(crate) async fn expire(context: Arc<MirrorContext>, mirror: Mirror) {
@@ -58,26 +62,36 @@ pub(super) async fn lost(
     lost
 }
 
-/// Deletes a marked copy without records immediately if the primary has a new topic of the same name. From `weir.version`
-/// 4 on, no copy is marked.
-pub(super) async fn make_room(context: &MirrorContext, image: &Image, changes: &[ObjectChange]) {
-    for ObjectChange { key, fields } in changes {
-        if key.kind == Kind::Topic
-            && key.is_deleted_in(image)
-            && let Some(topic) = image.topics.by_name(&key.name)
-            && fields.get(TOPIC_ID) != Some(&Some(topic.id.to_string()))
-            && is_empty(context, topic).await
-        {
+/// Adds its start offsets to the change that removes a copy. Below `weir.version` 4, where a copy is only marked, deletes
+/// one without records if the primary has a new topic of the same name.
+pub(super) async fn prepare(context: &MirrorContext, image: &Image, changes: &mut [ObjectChange]) {
+    for ObjectChange { key, fields } in changes.iter_mut().filter(|it| it.key.kind == Kind::Topic) {
+        let is_replaced = |topic: &&Arc<Topic>| fields.get(TOPIC_ID) != Some(&Some(topic.id.to_string()));
+        let Some(topic) = image.topics.by_name(&key.name).filter(is_replaced) else { continue };
+        if image.features.has_weir_formats_4() {
+            let starts = offsets_of(context, topic).await.into_iter().filter(|(_, it)| it.start > 0);
+            let starts = starts.take(STARTS_MAX);
+            fields
+                .extend(starts.map(|(index, it)| (format!("{START_OF}{index}"), Some(it.start.to_string()))));
+        } else if key.is_deleted_in(image) && is_empty(context, topic).await {
             delete(context, topic.id).await;
         }
     }
 }
 
 async fn is_empty(context: &MirrorContext, topic: &Topic) -> bool {
+    let offsets = offsets_of(context, topic).await;
+    offsets.len() == topic.partitions.len() && offsets.iter().all(|(_, it)| it.is_empty())
+}
+
+/// Of the partitions whose leaders respond.
+async fn offsets_of(context: &MirrorContext, topic: &Topic) -> Vec<(i32, Range<i64>)> {
     let partitions: Vec<_> = (0..topic.partition_count()).map(|index| (topic.name.clone(), index)).collect();
     let offsets = group_lag::leader_offsets(&context.group_lag, partitions).await;
-    offsets.len() == topic.partitions.len()
-        && offsets.values().all(|it| it.high_watermark.max(it.log_end) <= it.log_start)
+    offsets
+        .into_iter()
+        .map(|((_, index), it)| (index, it.log_start.0..it.high_watermark.max(it.log_end).0))
+        .collect()
 }
 
 /// The next pass repeats it after a failure.

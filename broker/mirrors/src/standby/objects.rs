@@ -67,7 +67,7 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
             missing.extend(comparison.withheld());
             return Ok(importer.store_notes(&comparison.note_changes(&missing)).await?);
         }
-        deleted_topics::make_room(context, &image, &changes).await;
+        deleted_topics::prepare(context, &image, &mut changes).await;
         missing.extend(importer.store(&changes).await?);
     }
     Err(SyncError::ObjectsRemain)

@@ -216,7 +216,7 @@ impl BrokerServer {
         });
         self.keep_running("stray logs", async |b| {
             b.ready().await;
-            b.log_dirs.count_strays(b.host.clock(), &b.metadata).await;
+            b.log_dirs.count_strays(b.host.clock(), || b.metadata.current()).await;
         });
         self.keep_running("released log dirs", async |b| {
             b.ready().await;

@@ -4,7 +4,7 @@
 
 use std::str::FromStr;
 
-use metadata::deletions::KeptTopic;
+use metadata::deletions::{KeptTopic, START_OF};
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::pair::objects::calls::ObjectChange;
 use metadata::pair::objects::{DELETED_AT, PARTITIONS, REPLICAS, TOPIC_ID, deleted_ms};
@@ -39,6 +39,7 @@ impl Wanted {
             fields.remove(name)??.parse().ok()
         }
         let mut configs = changes_of(&change.fields);
+        configs.retain(|name, _| !name.starts_with(START_OF));
         Some(Wanted {
             name: Str::from(change.key.name.as_str()),
             id: take(&mut configs, TOPIC_ID)?,
@@ -75,7 +76,7 @@ pub(super) fn change(
         }
         (Some(topic), Some(wanted)) if topic.id == wanted.id && is_deleted => Ok(set_writer(mirror)),
         (Some(topic), _) if (is_copy || is_deleted) && image.features.has_weir_formats_4() => {
-            Ok(keep(image, topic, deleted_ms.unwrap_or(now_ms)))
+            Ok(keep(image, topic, change, deleted_ms.unwrap_or(now_ms)))
         }
         (Some(_), _) if is_copy => Ok(set_writer(&format!("{DELETED_AT}{now_ms}"))),
         (_, None) => Ok(Vec::new()),
@@ -90,9 +91,11 @@ pub(super) fn change(
 }
 
 /// Removes a topic. Brokers see the other records first, and therefore set its logs aside.
-fn keep(image: &Image, topic: &Topic, deleted_ms: i64) -> Vec<Record> {
+fn keep(image: &Image, topic: &Topic, change: &ObjectChange, deleted_ms: i64) -> Vec<Record> {
     let resource = KeptTopic::resource(topic.id);
-    let values = KeptTopic::values_of(image, topic, deleted_ms).into_iter();
+    let starts = changes_of(&change.fields).into_iter().filter(|(name, _)| name.starts_with(START_OF));
+    let starts = starts.filter_map(|(name, start)| Some((name, start?)));
+    let values = KeptTopic::values_of(image, topic, deleted_ms).into_iter().chain(starts);
     let removal = Record::from(RemoveTopicRecord { topic_id: topic.id, ..Default::default() });
     values.map(|(name, value)| record(&resource, &name, Some(value))).chain([removal]).collect()
 }

@@ -95,7 +95,7 @@ impl Outcomes {
 impl Tail {
     /// Writes the records to `topic`, and returns their number when they are committed and flushed.
     pub async fn save<L: TailLog>(&self, log: &L, cluster: &Cluster, topic: &Str) -> Result<u64, L::Error> {
-        let start = self.undone.values().copied().fold(self.offsets.start, i64::min);
+        let start = self.first_offset();
         let mut outcomes = Outcomes::default();
         let mut offset = start;
         while let Some(read) = self.read(log, &mut offset).await? {
@@ -112,6 +112,10 @@ impl Tail {
         }
         writer.flush().await?;
         Ok(writer.count)
+    }
+
+    fn first_offset(&self) -> i64 {
+        self.undone.values().copied().fold(self.offsets.start, i64::min)
     }
 
     /// Reads the next batches and advances `offset`. None at the end.
@@ -155,6 +159,10 @@ impl Tail {
             batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| self.damaged(&error))?
         {
             let mut record = record.map_err(|error| self.damaged(&error))?;
+            // The log can start within a batch.
+            if record.offset.0 < self.first_offset() {
+                continue;
+            }
             origin.offset = record.offset.0;
             record.headers.extend((!self.is_saved).then(|| origin.to_header(SAVED_HEADER)));
             let builder = writer.batch.get_or_insert_with(|| BatchBuilder::new(BatchOptions::default()));

@@ -32,11 +32,9 @@ fn a_recreated_topic_is_copied_at_once_and_the_former_one_is_recovered_beside_it
     west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
     west.await_ready();
 
-    for _ in 0..2 {
-        let output = west.cli.run(RECOVER);
-        assert!(output.code == 0 && output.err.contains("as t-recovered,"), "{output:?}");
-        assert_eq!(values(&west, "t-recovered"), former);
-    }
+    let output = west.cli.run(RECOVER);
+    assert!(output.code == 0 && output.err.contains("as t-recovered,"), "{output:?}");
+    assert_eq!(values(&west, "t-recovered"), former);
     let settings = west.run("config describe topic t-recovered");
     assert!(settings.contains("54321") && !settings.contains("3600000"), "{settings}");
 
@@ -95,6 +93,7 @@ fn a_broker_that_missed_the_deletion_keeps_its_log_and_a_recovery_restores_the_r
     nodes[2].stop();
     east.run("topic delete t");
     west.await_rows("topic list", &["topic"], &json!([]));
+    west.assert_fails(RECOVER, "broker 3: it is down");
     Node::launch_all(&mut nodes[2..]);
     west.await_rows("storage stray list", &["topic_state"], &json!(vec![["deleted"]; 6]));
     west.run(RECOVER).out();
@@ -142,4 +141,49 @@ fn a_rejoin_saves_only_the_lost_records_after_the_primary_has_deleted_the_common
     assert_eq!(saved, json!([["t", 2], ["t", 2]]));
     assert!(west.cli.run("mirror replay dr --execute").err.contains("appended 4 record(s)"));
     WAIT.until("the former primary follows", || values(&east, "t") == values(&west, "t"));
+}
+
+#[test]
+fn a_rejoin_does_not_save_the_deleted_part_of_a_batch() {
+    let [east, west] = mirrored("--standby", &[]);
+    west.run("mirror pause dr");
+    east.cli.produce("t", 10..16);
+    east.run("topic delete-records t --before 7");
+    west.run("mirror failover dr --force --execute");
+    west.run("mirror rejoin dr --execute");
+    assert_eq!(west.cli.rows("mirror replay dr", &["topic", "records"]), json!([["t", 1], ["t", 1]]));
+}
+
+#[test]
+fn each_recovery_takes_the_newest_deleted_topic_without_its_purged_records() {
+    let [east, west] = mirrored("--standby", &[]);
+    east.run("topic delete-records t --before 3");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[2], [2]]));
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.produce("t", 20..22);
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+    east.run("topic delete t");
+    await_strays(&west, &json!(vec![["deleted"]; 4]));
+
+    assert!(west.cli.run(RECOVER).err.contains("1 more deleted topic(s)"));
+    west.run(RECOVER);
+    assert_eq!(values(&west, "t"), ["20", "21"]);
+    assert_eq!(values(&west, "t-recovered"), ["6", "7", "8", "9"]);
+}
+
+#[test]
+fn without_logs_nothing_is_recovered_and_without_a_pair_the_command_releases_the_copy() {
+    let [east, west] = mirrored("--standby", &[]);
+    east.run("topic delete t");
+    east.cli.create("t", 1);
+    east.cli.produce("t", 20..22);
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+    west.run("storage stray discard --topic t --execute");
+    west.cli.assert_fails(RECOVER, "has no logs");
+
+    west.run("mirror delete dr");
+    west.run(RECOVER);
+    west.cli.produce("t", 22..24);
+    assert_eq!(west.cli.rows("topic list", &["topic"]), json!([["t"]]));
 }

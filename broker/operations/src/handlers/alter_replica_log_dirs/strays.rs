@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Fs;
-use metadata::Image;
+use metadata::{Image, deletions};
 use protocol::ids::PartitionId;
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use protocol::{ErrorCode, Str, Uuid};
@@ -113,7 +113,10 @@ async fn adopt(
     let replica = adopting_replica(broker, id)?;
     let leader_epoch = summary.last_epoch.max(replica.leader_epoch()).saturating_add(1);
     let (done, result) = oneshot::channel();
-    let offsets = summary.start_offset..summary.end_offset;
+    let image = broker.metadata.applied();
+    let deleted_below =
+        summary.topic_id.map_or(0, |former| deletions::start_offset(&image, former, id.partition));
+    let offsets = deleted_below.min(summary.end_offset).max(summary.start_offset)..summary.end_offset;
     let adoption = Adoption { dir: Arc::clone(dir), stray, offsets, leader_epoch, done };
     if !broker.replicas.adoptions.request(id, adoption) {
         return Err((ErrorCode::InvalidRequest, "the partition is adopting another log".to_owned()));

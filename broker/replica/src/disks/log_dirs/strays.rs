@@ -16,7 +16,6 @@ use settings::cordoned_dirs::absolute;
 use storage::LogDir;
 
 use super::{Dir, LogDirs};
-use crate::cluster::metadata_cache::MetadataCache;
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -51,9 +50,9 @@ impl Strays {
 
 impl LogDirs {
     /// Runs until the broker stops.
-    pub async fn count_strays(&self, clock: &Clock, metadata: &MetadataCache) {
+    pub async fn count_strays(&self, clock: &Clock, current_image: impl Fn() -> Arc<Image>) {
         loop {
-            let image = metadata.current();
+            let image = current_image();
             join_all(self.all().filter(|dir| dir.is_usable()).map(|dir| dir.count_strays(&image))).await;
             drop(image);
             clock.sleep(COUNT_INTERVAL).await;
@@ -62,8 +61,7 @@ impl LogDirs {
 }
 
 impl Dir {
-    /// Keeps the last count if the dir cannot be read. The logs of kept topics need no operator while a pair can end their
-    /// grace period.
+    /// Keeps the last count if the dir cannot be read. It leaves out the logs that expire without an operator.
     pub async fn count_strays(self: &Arc<Self>, image: &Image) {
         let dir = self.files.path().to_owned();
         let list = move |fs: &Fs| {
@@ -81,7 +79,7 @@ impl Dir {
         for (log, topic_id, bytes) in found {
             match topic_id {
                 Some(id) if deletions::has_expired(image, id) => self.strays.unassigned.lock().extend([log]),
-                Some(id) if deletions::is_kept(image, id) && image.configs.pair().is_some() => {}
+                Some(id) if deletions::will_expire(image, id) => {}
                 _ => (logs, total_bytes) = (logs + 1, total_bytes + bytes),
             }
         }

@@ -6,14 +6,17 @@ use admin::client::{Client, check_code};
 use admin::configs::{self, Entity, EntityKind, SET, alterable};
 use admin::offsets::{self, LATEST};
 use admin::topics::{creatable, create_request};
+use admin::transactions::open;
 use metadata::deletions::KeptTopic;
 use metadata::mirrors::TOPIC_SOURCE_ID;
 use protocol::Str;
 use protocol::messages::DeleteTopicsRequest;
+use protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 
 use super::adopt::{self, KEEP_EVERYTHING};
 use super::{Found, Stray};
+use crate::commands::partition::reassign;
 
 /// The beginnings of the settings that a recovered topic does not get back. They could delete its records at once, or
 /// belong to the objects of the former topic in the bucket.
@@ -21,44 +24,67 @@ const LEFT_OUT: [&str; 4] = ["retention.", "local.retention.", "remote.", "weir.
 /// Leaves room for `-recovered` and a number in the name of a topic.
 const NAME_CHARS_MAX: usize = 230;
 
-/// The deleted topic of this name that was deleted last.
+/// A deleted topic, and the stray logs of its cluster.
 pub(crate) struct Recovery {
     topic: KeptTopic,
     found: Found,
 }
 
 impl Recovery {
-    /// None if the cluster keeps no such topic, or does not say so.
+    /// The last deleted topic of this name that has logs. None if the cluster keeps no such topic, or does not say so.
     pub(crate) async fn find(client: &Client, name: &str) -> Option<Recovery> {
         let found = Found::read(client, None, true).await.ok()?;
-        let topic = found.kept.values().filter(|it| it.name == name).max_by_key(|it| it.deleted_ms)?.clone();
+        let has_logs = |id: &str| found.strays.iter().any(|it| it.log.topic_id.to_string() == id);
+        let kept = found.kept.values().filter(|it| it.name == name);
+        let topic =
+            kept.max_by_key(|it| (has_logs(&it.id) || !found.gaps.is_empty(), it.deleted_ms))?.clone();
         Some(Recovery { topic, found })
     }
 
     /// Returns notes for the user. A second run continues an interrupted one.
-    pub(crate) async fn run(&self, client: &Client) -> Result<Vec<String>, String> {
-        let logs = self.longest_logs();
-        if let Some(gap) = self.found.gaps.first().filter(|_| logs.len() < self.topic.partitions as usize) {
-            return Err(format!("the deleted topic {} was not recovered: {gap}", self.topic.name));
+    pub(crate) async fn run(&self, client: &Client, force: bool) -> Result<Vec<String>, String> {
+        let former = &self.topic.name;
+        if let Some(gap) = self.found.gaps.first().filter(|_| !force) {
+            return Err(format!(
+                "the deleted topic {former} was not recovered: {gap}. That log may have more records; --force uses the \
+                 other logs"
+            ));
         }
+        let logs = self.longest_logs();
         let sources = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
         let begun =
             sources.into_iter().find(|(_, id)| *id == *self.topic.id).map(|(name, _)| name.to_string());
+        if logs.is_empty() && begun.is_none() {
+            return Err(format!(
+                "the deleted topic {former} has no logs: it was empty, or they were discarded"
+            ));
+        }
         let name = begun.clone().unwrap_or_else(|| self.free_name());
         if client.is_dry_run {
-            return Ok(vec![format!("the deleted topic {} would be recovered as {name}", self.topic.name)]);
+            return Ok(vec![format!("the deleted topic {former} would be recovered as {name}")]);
         }
         if begun.is_none() {
-            self.create(client, &name).await?;
+            self.create(client, &name, &logs).await?;
         }
-        client.topic(&name).await?;
-        let keys: Vec<_> = logs.keys().map(|index| (Str::from(name.as_str()), *index)).collect();
-        let ends = offsets::at(client, &keys, LATEST).await?;
-        let due = keys.iter().filter(|key| ends.get(*key).is_none_or(|end| *end == 0));
-        let due = due.map(|(_, index)| logs[index].clone()).collect();
-        adopt::run(client, due, Some(&name), false, true).await?.failed()?;
+        adopt_logs(client, &name, logs).await?;
         self.restore_settings(client, &name).await?;
-        Ok(self.notes(&name))
+        let brokers = client.metadata(Some(&[])).await?.brokers.len();
+        reassign::replicate(client, &name, self.topic.replicas.min(brokers)).await?;
+        let mut notes = self.notes(&name, brokers);
+        notes.extend(note_open_transactions(client, &name, self.topic.partitions).await);
+        if self.is_tiered() || !self.found.gaps.is_empty() {
+            notes.push("its grace period continues, because some of its records may be elsewhere".to_owned());
+        } else {
+            give_up(client, former, [&self.topic]).await?;
+        }
+        Ok(notes)
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.topic
+            .configs
+            .get("remote.storage.enable")
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     }
 
     /// The log with the most records of each partition. A partition that never had a record has none.
@@ -79,13 +105,18 @@ impl Recovery {
         names.find(|name| !self.found.topic_ids.contains_key(name.as_str())).expect("the names never end")
     }
 
-    async fn create(&self, client: &Client, name: &str) -> Result<(), String> {
-        let brokers = client.metadata(Some(&[])).await?.brokers.len();
-        let replicas = i16::try_from(self.topic.replicas.min(brokers)).unwrap_or(i16::MAX);
+    /// Each partition begins with one replica, beside its log.
+    async fn create(&self, client: &Client, name: &str, logs: &BTreeMap<i32, Stray>) -> Result<(), String> {
+        let assignment = |(partition_index, other): (i32, &Stray)| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: vec![logs.get(&partition_index).unwrap_or(other).broker],
+            ..Default::default()
+        };
         let settings = KEEP_EVERYTHING.into_iter().chain([(TOPIC_SOURCE_ID, self.topic.id.as_str())]);
-        let request =
-            create_request(client, vec![creatable(name, self.topic.partitions, replicas, settings)]);
-        let created = client.call(&request).await?.topics.pop().unwrap_or_default();
+        let mut topic = creatable(name, -1, -1, settings);
+        topic.assignments = (0..self.topic.partitions).zip(logs.values().cycle()).map(assignment).collect();
+        let created =
+            client.call(&create_request(client, vec![topic])).await?.topics.pop().unwrap_or_default();
         check_code(
             &format!("topic {name} was not created"),
             created.error_code,
@@ -104,37 +135,70 @@ impl Recovery {
         Ok(())
     }
 
-    fn notes(&self, name: &str) -> Vec<String> {
-        let KeptTopic { name: former, id, configs, .. } = &self.topic;
-        let mut notes = vec![format!(
-            "recovered the deleted topic {former} as {name}, which keeps its records until you set its retention"
-        )];
-        if configs.get("remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
-            notes.push(format!(
-                "it has only the records that were on the disks; `weir topic restore` gets those of topic id {id} from \
-                 the bucket"
-            ));
-        }
-        notes
+    fn notes(&self, name: &str, brokers: usize) -> Vec<String> {
+        let KeptTopic { name: former, id, replicas, .. } = &self.topic;
+        let others = self.found.kept.values().filter(|it| it.name == *former && it.id != *id).count();
+        let notes = [
+            Some(format!(
+                "recovered the deleted topic {former} as {name}, which keeps its records until you set its retention"
+            )),
+            (name != former).then(|| format!("the ACLs of {former}, including a DENY, do not apply to {name}")),
+            (brokers < *replicas).then(|| {
+                format!("it has {brokers} replica(s) instead of {replicas}; add the others with `weir partition reassign`")
+            }),
+            self.is_tiered().then(|| {
+                format!("it has only the local records; `weir topic restore` gets those of topic id {id} from the bucket")
+            }),
+            (others > 0).then(|| format!("{others} more deleted topic(s) had this name; run the command again for the next")),
+        ];
+        notes.into_iter().flatten().collect()
     }
+}
+
+/// Leaves out the partitions that an earlier run has filled.
+async fn adopt_logs(client: &Client, topic: &str, mut logs: BTreeMap<i32, Stray>) -> Result<(), String> {
+    client.topic(topic).await?;
+    let keys: Vec<_> = logs.keys().map(|index| (Str::from(topic), *index)).collect();
+    let ends = offsets::at(client, &keys, LATEST).await?;
+    logs.retain(|index, _| ends.get(&(Str::from(topic), *index)).is_none_or(|end| *end == 0));
+    if logs.is_empty() {
+        return Ok(());
+    }
+    adopt::run(client, logs.into_values().collect(), Some(topic), false, true).await?.failed()
+}
+
+/// No coordinator would end them, and a standby accepts no marker.
+async fn note_open_transactions(client: &Client, topic: &str, partitions: i32) -> Option<String> {
+    let partitions = (0..partitions).map(|index| (Str::from(topic), index)).collect();
+    let count = open::read(client, partitions, &mut Vec::new()).await.len();
+    (count > 0).then(|| {
+        format!(
+            "{count} open transaction(s) stop its read_committed consumers; when this cluster is the primary, find them \
+             with `weir transaction find-hanging --topic {topic}`, and abort them"
+        )
+    })
 }
 
 /// Gives up all kept topics of this name. Returns false if there is none.
 pub(crate) async fn end_grace_period(client: &Client, name: &str) -> Result<bool, String> {
     let Ok(found) = Found::read(client, None, false).await else { return Ok(false) };
-    let ids = found.kept.values().filter(|it| it.name == name).filter_map(|it| it.id.parse().ok());
-    let topics: Vec<_> =
-        ids.map(|topic_id| DeleteTopicState { name: None, topic_id, ..Default::default() }).collect();
-    if topics.is_empty() {
+    let kept: Vec<_> = found.kept.values().filter(|it| it.name == name).collect();
+    if kept.is_empty() {
         return Ok(false);
     }
+    give_up(client, name, kept).await.map(|()| true)
+}
+
+async fn give_up(
+    client: &Client,
+    name: &str,
+    kept: impl IntoIterator<Item = &KeptTopic>,
+) -> Result<(), String> {
+    let ids = kept.into_iter().filter_map(|it| it.id.parse().ok());
+    let topics =
+        ids.map(|topic_id| DeleteTopicState { name: None, topic_id, ..Default::default() }).collect();
     let request = DeleteTopicsRequest { topics, timeout_ms: client.timeout_ms(), ..Default::default() };
-    for result in client.call(&request).await?.responses {
-        check_code(
-            &format!("topic {name} was not deleted"),
-            result.error_code,
-            result.error_message.as_ref(),
-        )?;
-    }
-    Ok(true)
+    let what = format!("the grace period of the deleted topic {name} was not ended");
+    let results = client.call(&request).await?.responses;
+    results.iter().try_for_each(|it| check_code(&what, it.error_code, it.error_message.as_ref()))
 }
