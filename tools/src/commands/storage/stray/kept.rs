@@ -66,13 +66,13 @@ impl Recovery {
         if begun.is_none() {
             self.create(client, &name, &logs).await?;
         }
-        adopt_logs(client, &name, logs).await?;
+        let is_complete = adopt_logs(client, &name, logs).await?;
         self.restore_settings(client, &name).await?;
         let brokers = client.metadata(Some(&[])).await?.brokers.len();
         reassign::replicate(client, &name, self.topic.replicas.min(brokers)).await?;
         let mut notes = self.notes(&name, brokers);
         notes.extend(note_open_transactions(client, &name, self.topic.partitions).await);
-        if self.is_tiered() || !self.found.gaps.is_empty() {
+        if !is_complete || self.is_tiered() || !self.found.gaps.is_empty() {
             notes.push("its grace period continues, because some of its records may be elsewhere".to_owned());
         } else {
             give_up(client, former, [&self.topic]).await?;
@@ -155,16 +155,17 @@ impl Recovery {
     }
 }
 
-/// Leaves out the partitions that an earlier run has filled.
-async fn adopt_logs(client: &Client, topic: &str, mut logs: BTreeMap<i32, Stray>) -> Result<(), String> {
+/// Leaves out the partitions that an earlier run has filled. Returns false if one of them has a longer log now.
+async fn adopt_logs(client: &Client, topic: &str, logs: BTreeMap<i32, Stray>) -> Result<bool, String> {
     client.topic(topic).await?;
     let keys: Vec<_> = logs.keys().map(|index| (Str::from(topic), *index)).collect();
     let ends = offsets::at(client, &keys, LATEST).await?;
-    logs.retain(|index, _| ends.get(&(Str::from(topic), *index)).is_none_or(|end| *end == 0));
-    if logs.is_empty() {
-        return Ok(());
+    let end_of = |it: &Stray| ends.get(&(Str::from(topic), it.log.partition_index)).copied().unwrap_or(0);
+    let (due, unused): (Vec<_>, Vec<_>) = logs.into_values().partition(|it| end_of(it) == 0);
+    if !due.is_empty() {
+        adopt::run(client, due, Some(topic), false, true).await?.failed()?;
     }
-    adopt::run(client, logs.into_values().collect(), Some(topic), false, true).await?.failed()
+    Ok(unused.iter().all(|it| it.log.end_offset <= end_of(it)))
 }
 
 /// No coordinator would end them, and a standby accepts no marker.
