@@ -109,3 +109,10 @@ pub fn send_until(
         .try_until(send)
         .unwrap_or_else(|response| panic!("{key} {pointer} is not {wanted}: {response}\n{}", node.log()))
 }
+
+/// An unsafe downgrade, after which a new cluster behaves like one that was upgraded from that level.
+pub fn lower_weir_version(node: &dyn Server, level: i16) {
+    let update = serde_json::json!({"feature": "weir.version", "maxVersionLevel": level, "upgradeType": 3});
+    let request = serde_json::json!({"timeoutMs": 5000, "featureUpdates": [update]});
+    send_until(node, ApiKey::UpdateFeatures, &request, "/errorCode", 0);
+}

@@ -304,6 +304,8 @@ fn a_replay_skips_the_records_of_a_topic_that_the_new_primary_has_deleted() {
 #[test]
 fn a_failover_counts_a_missing_topic_as_lost_and_explains_the_kept_one() {
     let [mut east, west] = paired(1);
+    // From level 4 on, the new topic is copied at once.
+    tests::process::requests::lower_weir_version(&west.nodes[0], 3);
     east.run("topic delete t");
     east.cli.create("t", 1);
     east.cli.create("u", 1);

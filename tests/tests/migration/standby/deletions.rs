@@ -1,6 +1,5 @@
 //! Tests that a standby shows what its primary shows, and that it can give back what the primary has deleted.
 
-use protocol::ApiKey;
 use serde_json::{Value, json};
 use tests::command::{Cli, weir_json};
 use tests::process::{Node, requests};
@@ -104,9 +103,7 @@ fn a_broker_that_missed_the_deletion_keeps_its_log_and_a_recovery_restores_the_r
 #[test]
 fn below_version_4_a_deleted_topic_stays_visible_and_leaves_after_the_upgrade() {
     let [east, west] = mirrored("--standby", &[]);
-    let unsafe_downgrade = json!({"feature": "weir.version", "maxVersionLevel": 3, "upgradeType": 3});
-    let request = json!({"timeoutMs": 5000, "featureUpdates": [unsafe_downgrade]});
-    requests::send_until(&west.node, ApiKey::UpdateFeatures, &request, "/errorCode", 0);
+    requests::lower_weir_version(&west.node, 3);
     east.run("topic delete t");
     east.cli.create("t", 1);
     east.cli.produce("t", 20..22);

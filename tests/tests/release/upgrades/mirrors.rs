@@ -52,8 +52,12 @@ fn administer(node: &Node, line: &str) {
     runtimes::run(command, b"");
 }
 
-fn await_records(cli: &Cli, topic: &str, count: u32) {
-    cli.await_rows(&format!("topic offsets {topic}"), &["offsets"], &json!([[count / 2], [count / 2]]));
+/// Counts records, because the markers of a replay take offsets too.
+fn await_records(cli: &Cli, topic: &str, count: usize) {
+    LONG_WAIT.until(&format!("{topic} has {count} records"), || {
+        let output = cli.run(&format!("consume {topic} -f earliest -e"));
+        ensure(output.out.lines().count() == count, format!("{output:?}"))
+    });
 }
 
 fn save(nodes: &mut [Node], all: &Path, to: &Path) {
