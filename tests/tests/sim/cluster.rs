@@ -80,7 +80,7 @@ const LOST: &str = "was: \"acknowledged\"";
 #[test]
 fn sim_finds_lost_records_if_a_leader_acknowledges_before_replication() {
     let broker = broker::Broken { commits_alone: true, ..Default::default() };
-    find(0, Broken { broker, ..Default::default() }, LOST);
+    find(5, Broken { broker, ..Default::default() }, LOST);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const FOR_EVER: &str = "deleted.topics.grace.ms=9000000000000";
 
 fn clusters() -> [Node; 3] {
     CLUSTERS.map(|name| {
-        let id = format!("cluster.id={name}");
+        let id = format!("cluster.id=released-{name}");
         let settings = [&id, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
         Node::unstarted(1, &[&SETTINGS[1..], &settings].concat()).remove(0)
     })
@@ -78,15 +78,17 @@ fn launch_saved(nodes: &mut [Node], from: &Path) {
     Node::launch_all(nodes);
 }
 
+/// A file of client properties for the node.
+fn link(node: &Node) -> String {
+    let file = node.dir.path().join("link.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", node.bootstrap())).unwrap();
+    file.display().to_string()
+}
+
 pub(super) fn write_mirrors(release: &Path) {
     let mut nodes = clusters();
     launch_released(&mut nodes);
     let [east, west, third] = nodes.each_ref().map(|node| Cli(node.bootstrap()));
-    let link = |node: &Node| {
-        let file = node.dir.path().join("link.properties");
-        std::fs::write(&file, format!("bootstrap.servers={}", node.bootstrap())).unwrap();
-        file.display().to_string()
-    };
     for topic in ["t", "gone"] {
         east.create(topic, 1);
         east.produce(topic, 0..10);
@@ -103,6 +105,10 @@ pub(super) fn write_mirrors(release: &Path) {
         .until("the copy is marked", || east.run("config describe topic gone").out.contains("deleted-at-"));
     administer(&nodes[2], &format!("mirror create old --topics t --from {}", link(&nodes[1])));
     await_records(&third, "t", 10);
+    // When the archive is opened, these ports belong to other tests.
+    for (node, mirror) in nodes.iter().zip(["dr", "dr", "old"]) {
+        administer(node, &format!("config set mirror {mirror} bootstrap.servers=127.0.0.1:1"));
+    }
     save(&mut nodes, tempfile::tempdir().unwrap().path(), &archive(release, &MIRRORS));
 }
 
@@ -120,7 +126,7 @@ pub(super) fn open_mirrors(release: &Path) {
     west.run("mirror replay dr --execute").out();
     [&east, &third].iter().for_each(|cli| await_records(cli, "t", 16));
     east.run("config delete topic gone weir.mirror").out();
-    third.run("mirror cutover old").out();
+    third.run(&format!("mirror cutover old --still 1s --from {}", link(&nodes[1]))).out();
     east.run("mirror switchover dr --execute").out();
     for (cli, topic, count) in [(&east, "gone", 10), (&east, "t", 16), (&third, "t", 16)] {
         cli.produce(topic, 30..32);
