@@ -4,37 +4,27 @@
 //! operator created in this cluster remain. The owner tracks copied quotas only in memory. A quota that is removed
 //! from the source while there is no owner remains until `weir mirror access --exact` is run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use host::Instant;
-use metadata::acls::{Acl, WILDCARD, all_entries, described_entries, is_of_mirror};
+use metadata::acls::{Acl, all_entries, described_entries, is_of_mirror};
+use metadata::copying::{self, Quotas};
 use metadata::mirrors::TOPIC_SOURCE_ID;
-use metadata::quotas::Entity;
 use metadata::{Image, Mirror};
-use protocol::access::{Operation, PatternType, Permission, ResourceType};
-use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, DeleteAclsRequest, DescribeClientQuotasRequest,
-    DescribeClientQuotasResponse,
-};
-use protocol::{ErrorCode, Str, bounds};
+use protocol::messages::{CreateAclsRequest, DescribeClientQuotasRequest};
+use protocol::{CollectMap, ErrorCode, Str, bounds};
 use wire::client::{CallError, ClusterError};
 
 use super::copying::Copying;
 use super::source::is_denied;
 use crate::error::SyncError;
 
-/// The controller rejects very large requests.
-const ENTRIES_PER_REQUEST_MAX: usize = 1000;
-
-/// The entity and the name of a quota at the source.
-type QuotaKey = (Entity, Str);
-
 /// Copies ACLs and quotas from the source.
 #[derive(Default)]
 pub(super) struct AccessSync {
     compared: Option<Instant>,
-    quotas: BTreeSet<QuotaKey>,
+    /// Those of the source at the last check.
+    quotas: Quotas,
 }
 
 impl AccessSync {
@@ -67,24 +57,19 @@ impl AccessSync {
         };
         let what = "quotas: grant it DESCRIBE_CONFIGS on its cluster, or set sync.client.quotas=false";
         check_code(response.error_code, what)?;
-        let there = quotas(response);
-        let value = |(entity, name): &QuotaKey| {
-            image.client_quotas.of(entity).and_then(|limits| limits.get(name.as_str())).copied()
-        };
-        let changed = there.iter().filter(|(key, set)| value(key) != Some(*set));
-        let changed = changed.map(|(key, set)| (key, Some(*set)));
-        let known: BTreeSet<QuotaKey> = there.iter().map(|(key, _)| key.clone()).collect();
-        let gone = self.quotas.difference(&known).filter(|key| value(key).is_some());
-        let entries = changed_quotas(changed.chain(gone.map(|key| (key, None))));
-        for some in entries.chunks(ENTRIES_PER_REQUEST_MAX) {
-            let request = AlterClientQuotasRequest { entries: some.to_vec(), ..Default::default() };
-            let link = &copying.context.link;
-            let response = link.call_once(&request).await?;
+        let there = copying::quotas_in(response.entries.unwrap_or_default());
+        let here = image.client_quotas.iter().flat_map(|(entity, limits)| {
+            limits.iter().map(|(name, limit)| ((entity.clone(), name.clone()), *limit))
+        });
+        let changes =
+            copying::quota_changes(&here.collect_map(), &there, |key| self.quotas.contains_key(key));
+        for request in copying::quota_requests(&changes) {
+            let response = copying.context.link.call_once(&request).await?;
             for entry in response.entries {
                 check_done(entry.error_code, entry.error_message.as_ref(), "a quota")?;
             }
         }
-        self.quotas = known;
+        self.quotas = there;
         Ok(())
     }
 }
@@ -109,7 +94,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
                 response.error_code,
                 "permissions: grant it DESCRIBE on its cluster, or set sync.acls=false",
             )?;
-            described_entries(response).filter(|acl| !is_fence(acl)).collect()
+            described_entries(response).filter(|acl| !copying::is_fence(acl)).collect()
         }
     };
     if !copying.context.config.has_authorizer() {
@@ -120,18 +105,14 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
     }
     let (new, gone) = changes(&image.acls, &copying.mirror, &there);
     let link = &copying.context.link;
-    for some in new.chunks(ENTRIES_PER_REQUEST_MAX) {
-        let creations = some.iter().map(|acl| acl.creation()).collect();
-        let request =
-            CreateAclsRequest { creations, mirror: copying.mirror.name.clone(), ..Default::default() };
+    for request in copying::acl_creations(new) {
+        let request = CreateAclsRequest { mirror: copying.mirror.name.clone(), ..request };
         let response = link.call_once(&request).await?;
         for result in response.results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
     }
-    for some in gone.chunks(ENTRIES_PER_REQUEST_MAX) {
-        let filters = some.iter().map(|acl| acl.exact_filter()).collect();
-        let request = DeleteAclsRequest { filters, ..Default::default() };
+    for request in copying::acl_deletions(gone) {
         let response = link.call_once(&request).await?;
         for result in response.filter_results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
@@ -150,53 +131,6 @@ fn changes<'a>(
     let own = here.iter().filter(|(id, _)| is_of_mirror(*id, &mirror.name));
     let gone = own.map(|(_, acl)| acl).filter(|acl| !there.contains(acl));
     (new.collect(), gone.collect())
-}
-
-/// `weir mirror cutover --deny-writes` blocks producers at the source with this ACL. It must not block them here.
-fn is_fence(acl: &Acl) -> bool {
-    acl.resource_type == ResourceType::Topic.code()
-        && acl.pattern_type == PatternType::Literal.code()
-        && acl.resource_name != *WILDCARD
-        && acl.principal == *"User:*"
-        && acl.host == *WILDCARD
-        && acl.operation == Operation::Write.code()
-        && acl.permission_type == Permission::Deny.code()
-}
-
-fn quotas(response: DescribeClientQuotasResponse) -> Vec<(QuotaKey, f64)> {
-    let entries = response.entries.unwrap_or_default().into_iter();
-    let of_entry = entries.flat_map(|entry| {
-        let parts = entry.entity.into_iter();
-        let entity: Entity = parts
-            .map(|part| (part.entity_type.detached(), part.entity_name.as_ref().map(Str::detached)))
-            .collect();
-        entry.values.into_iter().map(move |value| ((entity.clone(), value.key.detached()), value.value))
-    });
-    of_entry.collect()
-}
-
-/// Builds one entry per entity, because a request must not repeat an entity. A value of None removes the quota.
-fn changed_quotas<'a>(changes: impl Iterator<Item = (&'a QuotaKey, Option<f64>)>) -> Vec<EntryData> {
-    let mut by_entity: BTreeMap<&Entity, Vec<OpData>> = BTreeMap::new();
-    for ((entity, key), value) in changes {
-        by_entity.entry(entity).or_default().push(OpData {
-            key: key.clone(),
-            value: value.unwrap_or_default(),
-            remove: value.is_none(),
-            ..Default::default()
-        });
-    }
-    let part = |(entity_type, entity_name): (&Str, &Option<Str>)| EntityData {
-        entity_type: entity_type.clone(),
-        entity_name: entity_name.clone(),
-        ..Default::default()
-    };
-    let entry = |(entity, ops): (&Entity, Vec<OpData>)| EntryData {
-        entity: entity.iter().map(part).collect(),
-        ops,
-        ..Default::default()
-    };
-    by_entity.into_iter().map(entry).collect()
 }
 
 fn check_code(code: i16, what: &str) -> Result<(), SyncError> {
@@ -224,6 +158,7 @@ mod tests {
     use metadata::Record;
     use metadata::acls::{id_of_mirror, record};
     use protocol::Uuid;
+    use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
     use super::*;
 
@@ -251,28 +186,5 @@ mod tests {
         let there = BTreeSet::from([allowed("granted here"), allowed("new")]);
         let (new, gone) = changes(&image.acls, &mirror, &there);
         assert_eq!((new, gone), (vec![&allowed("new")], vec![&allowed("revoked")]));
-    }
-
-    #[test]
-    fn all_quotas_of_a_user_are_one_entry() {
-        let user = |name: &str| Entity::from([(Str::from("user"), Some(Str::from(name)))]);
-        let keys = [
-            (user("ann"), Str::from("consumer_byte_rate")),
-            (user("bob"), Str::from("request_percentage")),
-            (user("ann"), Str::from("producer_byte_rate")),
-        ];
-        let entries = changed_quotas(keys.iter().zip([Some(5.0), Some(6.0), None]));
-        let ops =
-            |at: usize| entries[at].ops.iter().map(|op| (op.key.as_str(), op.remove)).collect::<Vec<_>>();
-        assert_eq!(entries.len(), 2);
-        assert_eq!(ops(0), [("consumer_byte_rate", false), ("producer_byte_rate", true)]);
-    }
-
-    #[test]
-    fn a_fence_at_the_source_denies_no_access_here() {
-        assert!(is_fence(&acl("orders", "User:*", Permission::Deny)));
-        for other in [acl("orders", "User:bob", Permission::Deny), acl("*", "User:*", Permission::Deny)] {
-            assert!(!is_fence(&other), "{other:?}");
-        }
     }
 }

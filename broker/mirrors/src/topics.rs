@@ -7,18 +7,18 @@ use std::collections::BTreeMap;
 
 use host::Instant;
 use metadata::config_layers::{self, ConfigLayers};
+use metadata::copying::{self, TOPICS_PER_REQUEST_MAX};
 use metadata::mirrors::copies::{LocalCopy, is_copied};
 use metadata::mirrors::{OnDivergence, TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::{ConfigResource, Image, Mirror, Topic};
-use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest, MetadataResponse,
 };
 use protocol::{CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
 use replica::cluster::auto_creation;
@@ -29,11 +29,6 @@ use crate::error::SyncError;
 
 /// `ConfigResource.Type` of a topic.
 pub(super) const TOPIC: i8 = 2;
-/// Kafka's `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-/// The maximum number of topics in one DescribeConfigs request.
-const CONFIGS_PER_REQUEST_MAX: usize = 200;
 
 /// Topics that are not copied, and why.
 type Refused = BTreeMap<Str, String>;
@@ -96,8 +91,7 @@ impl TopicSync {
 }
 
 fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic, name: &Str) -> bool {
-    let is_there = topic.error_code == ErrorCode::None.code() && !topic.partitions.is_empty();
-    is_there && !topic.is_internal && mirror.has_topic(name)
+    copying::can_be_copied(topic) && mirror.has_topic(name)
 }
 
 fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> LocalTopic<'a> {
@@ -154,7 +148,7 @@ async fn create(
     while !rest.is_empty() {
         let mut partitions = 0;
         let mut count = 0;
-        while count < rest.len().min(CONFIGS_PER_REQUEST_MAX)
+        while count < rest.len().min(TOPICS_PER_REQUEST_MAX)
             && (count == 0
                 || partitions + rest[count].1.partitions.len() <= bounds::MIRROR_PARTITIONS_PER_REQUEST_MAX)
         {
@@ -188,8 +182,7 @@ async fn create(
 fn replicas(copying: &Copying, image: &Image, topic: &MetadataResponseTopic) -> usize {
     let config = &copying.context.config;
     let usual = ConfigLayers::new(image, &config.server, config.node_id).value("default.replication.factor");
-    // A partition has additional replicas while it moves.
-    let source = topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+    let source = copying::replication_factor(topic).unwrap_or(1);
     // A broker that is down for a moment must not lower it.
     let brokers = image.cluster.brokers().filter(|broker| broker.takes_replicas()).count();
     copying.mirror.replicas_of_copy(source, brokers, usual.to_string().parse().unwrap_or(1))
@@ -238,27 +231,18 @@ async fn extend(
     copies: &[(&MetadataResponseTopic, &Topic)],
     refused: &mut Refused,
 ) -> Result<(), SyncError> {
-    let grown = copies.iter().filter_map(|(topic, own)| {
-        let count = i32::try_from(topic.partitions.len()).ok()?;
-        (count > own.partition_count()).then(|| more_partitions(&own.name, count))
-    });
-    let topics: Vec<_> = grown.collect();
-    if topics.is_empty() {
+    let grown = copies.iter().filter(|(topic, own)| topic.partitions.len() > own.partitions.len());
+    let counts: Vec<_> = grown.map(|(topic, own)| (own.name.clone(), topic.partitions.len())).collect();
+    if counts.is_empty() {
         return Ok(());
     }
-    let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
-    let request = CreatePartitionsRequest { topics, timeout_ms, ..Default::default() };
+    let request = copying::partition_request(&counts, bounds::FORWARD_TIMEOUT.as_millis() as i32);
     let response = copying.context.link.call_once(&request).await?;
     for topic in response.results {
         let error = (topic.error_code, topic.error_message.as_ref());
         note_refusal(refused, &topic.name, "cannot add partitions in this cluster", error);
     }
     Ok(())
-}
-
-/// The controller places the new partitions: an empty list would be an assignment for none of them.
-fn more_partitions(topic: &Str, count: i32) -> CreatePartitionsTopic {
-    CreatePartitionsTopic { name: topic.clone(), count, assignments: None, ..Default::default() }
 }
 
 /// Deletes the copies of topics that were recreated at the source. The next refresh creates them again.
@@ -339,13 +323,14 @@ async fn compare_configs(
     validation: &mut ValidationFilter,
     refused: &mut Refused,
 ) -> Result<(), SyncError> {
-    for some in copies.chunks(CONFIGS_PER_REQUEST_MAX) {
+    for some in copies.chunks(TOPICS_PER_REQUEST_MAX) {
         let sizes: Vec<_> =
             some.iter().map(|(_, own)| (own.name.clone(), own.replication_factor())).collect();
         let wanted = wanted_configs(copying, image, &sizes, refused).await?;
         let changed = wanted.into_iter().filter_map(|(name, mut wanted)| {
             validation.apply(image, &name, &mut wanted);
-            let configs = changes(image, &name, &wanted);
+            let own = image.configs.values(&ConfigResource::topic(&name)).cloned().unwrap_or_default();
+            let configs = copying::config_changes(&own, &wanted, |name| is_copied(name));
             let resource = AlterConfigsResource {
                 resource_type: TOPIC,
                 resource_name: name,
@@ -366,31 +351,4 @@ async fn compare_configs(
         }
     }
     Ok(())
-}
-
-fn changes(image: &Image, topic: &Str, wanted: &TopicConfigs) -> Vec<AlterableConfig> {
-    let own = image.configs.values(&ConfigResource::topic(topic));
-    let own = own.map(|values| TopicConfigs::clone(values)).unwrap_or_default();
-    let config = |name: &Str, config_operation, value: Option<&Str>| AlterableConfig {
-        name: name.clone(),
-        config_operation,
-        value: value.cloned(),
-        ..Default::default()
-    };
-    let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));
-    let set = set.map(|(name, value)| config(name, SET, Some(value)));
-    let gone = own.keys().filter(|name| is_copied(name) && !wanted.contains_key(*name));
-    set.chain(gone.map(|name| config(name, DELETE, None))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn new_partitions_are_requested_without_assignments() {
-        let request = more_partitions(&Str::from("orders"), 6);
-        // The controller refuses an empty list: it would have to name a replica for each new partition.
-        assert_eq!((request.count, request.assignments), (6, None));
-    }
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::acls::{self, Acl, Acls, Authorizer, Reason, Requester};
+use metadata::copying;
 use protocol::ErrorCode;
 use protocol::access::{Operation, PatternType, Permission, Principal, Resource, ResourceType};
-use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
+use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use crate::client::Client;
 use crate::configs::{EntityKind, describe_request};
@@ -102,26 +103,20 @@ pub fn in_short(acl: &Acl) -> String {
 
 /// Creates ACLs. Existing ones are unchanged.
 pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), AdminError> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    let creations = entries.iter().map(Acl::creation).collect();
-    let response = client.call_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
-    for result in &response.results {
-        check("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
+    for request in copying::acl_creations(entries) {
+        for result in client.call_controller(&request).await?.results {
+            check("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
+        }
     }
     Ok(())
 }
 
 /// Deletes exactly these ACLs.
 pub async fn delete(client: &Client, entries: &[Acl]) -> Result<(), AdminError> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    let filters = entries.iter().map(Acl::exact_filter).collect();
-    let response = client.call_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
-    for result in &response.filter_results {
-        check("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
+    for request in copying::acl_deletions(entries) {
+        for result in client.call_controller(&request).await?.filter_results {
+            check("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
+        }
     }
     Ok(())
 }

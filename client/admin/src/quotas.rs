@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use metadata::copying::{self, QuotaChanges, Quotas};
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
@@ -33,11 +34,18 @@ pub fn removal(name: &str) -> OpData {
 
 pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<(), AdminError> {
     let entry = EntryData { entity, ops, ..Default::default() };
-    let request = AlterClientQuotasRequest {
-        entries: vec![entry],
-        validate_only: client.is_dry_run,
-        ..Default::default()
-    };
+    send(client, AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }).await
+}
+
+pub async fn change(client: &Client, changes: &QuotaChanges) -> Result<(), AdminError> {
+    for request in copying::quota_requests(changes) {
+        send(client, request).await?;
+    }
+    Ok(())
+}
+
+async fn send(client: &Client, request: AlterClientQuotasRequest) -> Result<(), AdminError> {
+    let request = AlterClientQuotasRequest { validate_only: client.is_dry_run, ..request };
     let response = client.call_controller(&request).await?;
     for entry in &response.entries {
         check("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
@@ -49,6 +57,10 @@ pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, AdminErro
     let response = client.call(&DescribeClientQuotasRequest::default()).await?;
     check("cannot list quotas", response.error_code, response.error_message.as_ref())?;
     Ok(response.entries.unwrap_or_default())
+}
+
+pub async fn all(client: &Client) -> Result<Quotas, AdminError> {
+    describe(client).await.map(copying::quotas_in)
 }
 
 /// The value of each quota.

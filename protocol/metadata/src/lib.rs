@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod comparison;
 pub mod config_layers;
 pub mod configs;
+pub mod copying;
 pub mod credentials;
 pub mod deletions;
 pub mod deliveries;

@@ -13,8 +13,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
-use admin::configs::{DELETE, EntityKind, SET, alter_request, alterable, describe_request};
+use admin::configs::{EntityKind, alter_request, describe_request};
 use admin::topics::create_request;
+use metadata::copying::{self, TOPICS_PER_REQUEST_MAX};
+use metadata::pair::objects::is_state_of_topic;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -28,12 +30,6 @@ use super::topics::remote;
 const SET_BY_TOPIC: i8 = 1;
 const SET_IN_FILE: i8 = 4;
 const DEFAULT: i8 = 5;
-/// The maximum number of topics per request.
-const AT_ONCE: usize = 200;
-/// These configs would make a Weir topic a read-only mirror.
-const OF_MIRRORS: &str = "weir.mirror";
-/// This config would make a Weir topic wait for a restore.
-const RESTORED_FROM: &str = "weir.remote.restored.from";
 /// Never skipped: without it, retention would delete the data of a compacted topic.
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -55,8 +51,7 @@ impl Wanted {
             let is_left = config.read_only
                 || config.is_sensitive
                 || config.config_source == SET_IN_FILE
-                || config.name.starts_with(OF_MIRRORS)
-                || config.name == *RESTORED_FROM;
+                || is_state_of_topic(&config.name);
             if is_left || !flow.configs.has(&config.name) {
                 continue;
             }
@@ -72,12 +67,9 @@ impl Wanted {
 
     /// The changes for a target topic that has the overrides `own` and supports the configs in `known`.
     fn changes(&self, own: &BTreeMap<Str, Str>, known: &BTreeSet<Str>) -> Vec<AlterableConfig> {
-        let set =
-            self.set.iter().filter(|(name, value)| known.contains(*name) && own.get(*name) != Some(*value));
-        let gone = own.keys().filter(|name| self.unset.contains(*name));
-        set.map(|(name, value)| alterable(name, SET, Some(value)))
-            .chain(gone.map(|name| alterable(name, DELETE, None)))
-            .collect()
+        let mut wanted = self.set.clone();
+        wanted.retain(|name, _| known.contains(name));
+        copying::config_changes(own, &wanted, |name| self.unset.contains(name))
     }
 }
 
@@ -139,7 +131,7 @@ pub(super) async fn compare(
     names: &[Str],
     refused: &mut Refused,
 ) -> Result<(), String> {
-    for names in names.chunks(AT_ONCE) {
+    for names in names.chunks(TOPICS_PER_REQUEST_MAX) {
         let wanted = wanted(flow, source, names).await?;
         let wanted: BTreeMap<Str, Wanted> =
             wanted.into_iter().map(|(name, wanted)| (remote(flow, &name), wanted)).collect_map();
@@ -196,6 +188,7 @@ async fn alter(target: &Client, mut changes: Changes) -> Result<Changes, String>
 
 #[cfg(test)]
 mod tests {
+    use admin::configs::{DELETE, SET};
     use protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Config;
 
     use super::*;
@@ -219,7 +212,7 @@ mod tests {
             ("min.insync.replicas", "2", SET_BY_TOPIC),
             ("weir.own", "1", SET_BY_TOPIC),
             ("weir.mirror", "m", SET_BY_TOPIC),
-            (RESTORED_FROM, "cluster/topic", SET_BY_TOPIC),
+            ("weir.remote.restored.from", "cluster/topic", SET_BY_TOPIC),
         ];
         DescribeConfigsResult { configs: configs.map(config).into(), ..Default::default() }
     }

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
 use admin::topics::{creatable, create_request};
-use protocol::messages::CreatePartitionsRequest;
-use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use metadata::copying::{self, TOPICS_PER_REQUEST_MAX};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{CollectMap, ErrorCode, Str, Uuid};
@@ -16,15 +15,14 @@ use wire::client::NamedPartition;
 use super::configs::{self, Refused};
 use super::plan::Flow;
 
-/// The maximum number of topics per request.
-const AT_ONCE: usize = 200;
-
 /// State kept between topic refreshes.
 #[derive(Default)]
 pub(super) struct Topics {
     /// With `refresh.topics.enabled=false`: the topics found at start-up.
     first: Option<BTreeSet<Str>>,
     refused_configs: Refused,
+    /// The source topics whose copies the last refresh found missing.
+    pub(super) uncopied: BTreeSet<Str>,
     /// The last logged reason why a topic is not fully copied.
     warnings: BTreeMap<Str, String>,
 }
@@ -38,8 +36,10 @@ impl Topics {
         compares_configs: bool,
     ) -> Result<BTreeMap<NamedPartition, Uuid>, String> {
         let all = source.metadata(None).await?.topics;
-        let mut wanted: Vec<MetadataResponseTopic> =
-            all.into_iter().filter(|topic| is_there(topic) && is_wanted(flow, &name_of(topic))).collect();
+        let mut wanted: Vec<MetadataResponseTopic> = all
+            .into_iter()
+            .filter(|topic| copying::can_be_copied(topic) && is_wanted(flow, &name_of(topic)))
+            .collect();
         let is_loop = |topic: &mut MetadataResponseTopic| {
             let name = name_of(topic);
             remote(flow, &name) == name && flow.returning.as_ref().is_some_and(|back| back.has(&name))
@@ -64,7 +64,8 @@ impl Topics {
                 Some(_) => copied.push(name),
             }
         }
-        for some in missing.chunks(AT_ONCE) {
+        self.uncopied = missing.iter().map(|(name, _)| name.clone()).collect();
+        for some in missing.chunks(TOPICS_PER_REQUEST_MAX) {
             let created = self.create(flow, (source, target), some).await;
             there.extend(created.unwrap_or_else(|why| {
                 tracing::warn!(why, "cannot create topics at the target; retrying");
@@ -136,16 +137,7 @@ impl Topics {
         if grown.is_empty() {
             return grown;
         }
-        let topic = |(name, count): &(Str, usize)| CreatePartitionsTopic {
-            name: name.clone(),
-            count: i32::try_from(*count).unwrap_or(i32::MAX),
-            // The default is an empty list, which the controller rejects.
-            assignments: None,
-            ..Default::default()
-        };
-        let topics = grown.iter().map(topic).collect();
-        let request =
-            CreatePartitionsRequest { topics, timeout_ms: target.timeout_ms(), ..Default::default() };
+        let request = copying::partition_request(&grown, target.timeout_ms());
         const WHAT: &str = "cannot add partitions at the target; the new partitions are not copied";
         let results = match target.call_controller(&request).await {
             Ok(response) => response.results,
@@ -181,10 +173,6 @@ fn name_of(topic: &MetadataResponseTopic) -> Str {
 
 pub(super) fn remote(flow: &Flow, topic: &str) -> Str {
     Str::from(flow.policy.remote_topic(&flow.source.alias, topic))
-}
-
-fn is_there(topic: &MetadataResponseTopic) -> bool {
-    topic.error_code == ErrorCode::None.code() && !topic.partitions.is_empty() && !topic.is_internal
 }
 
 /// Whether a topic of the source is copied, by its name.

@@ -4,27 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use metadata::Mirror;
 pub use metadata::comparison::{Comparison, Description, Kind, Sides};
 use metadata::comparison::{Table, Unreadable, table};
+use metadata::copying::{self, Quotas, TOPICS_PER_REQUEST_MAX, replication_factor};
+use metadata::{Acl, Mirror};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{Str, config};
-use wire::client::NamedPartition;
+use wire::client::{CommittedOffset, NamedPartition};
 
-use super::fence;
 use crate::client::Client;
 use crate::configs::{self, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind};
 use crate::error::check;
 use crate::offsets::{EARLIEST, LATEST};
 use crate::{AdminError, ErrorKind, acls, groups, quotas, users};
 
-const TOPICS_PER_REQUEST_MAX: usize = 200;
 /// A new mirror copies the ACLs within this time after its topics.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The settings of a topic, or why they are unknown.
 pub type Settings = Result<Vec<DescribeConfigsResourceResult>, Unreadable>;
+
+pub type GroupFilter<'a> = &'a (dyn Fn(&str) -> bool + Sync);
 
 /// What a command compares besides the partitions and settings of its topics, and the settings of the brokers.
 #[derive(Clone, Copy)]
@@ -32,8 +32,8 @@ pub struct Scope<'a> {
     pub topics: &'a BTreeSet<Str>,
     /// The ranges of offsets, and the users, ACLs and quotas.
     pub has_contents: bool,
-    /// The mirror whose groups are compared.
-    pub groups_of: Option<&'a Mirror>,
+    /// Selects the groups that are compared.
+    pub groups: Option<GroupFilter<'a>>,
 }
 
 /// Compares the copies of a mirror with their source. `mirror` is None if it was deleted.
@@ -101,7 +101,7 @@ pub async fn describe(client: &Client, scope: Scope<'_>) -> Result<Description, 
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());
     for topic in &metadata.topics {
         let Some(name) = topic.name.as_ref().and_then(|name| scope.topics.get(name)) else { continue };
-        found.insert_topic(name, topic.partitions.len(), replicas_of(topic).unwrap_or(0));
+        found.insert_topic(name, topic.partitions.len(), replication_factor(topic).unwrap_or(0));
         topics.push(name.clone());
         partitions.extend(topic.partitions.iter().map(|it| (name.clone(), it.partition_index)));
     }
@@ -113,21 +113,16 @@ pub async fn describe(client: &Client, scope: Scope<'_>) -> Result<Description, 
     found.has_refused = of_broker.as_ref().is_err_and(|error| error.kind() == ErrorKind::Forbidden);
     found.insert(Kind::BrokerSetting, "", of_broker.map_err(cause));
     found.insert_internal_topics(|name| {
-        replicas_of(metadata.topics.iter().find(|it| it.name.as_deref() == Some(name))?)
+        replication_factor(metadata.topics.iter().find(|it| it.name.as_deref() == Some(name))?)
     });
     if scope.has_contents {
         add_offsets(client, &partitions, &mut found).await;
         add_access(client, &mut found).await;
     }
-    if let Some(mirror) = scope.groups_of {
-        add_groups(client, mirror, scope.topics, &mut found).await;
+    if let Some(has_group) = scope.groups {
+        add_groups(client, has_group, scope.topics, &mut found).await;
     }
     Ok(found)
-}
-
-/// A partition has additional replicas while it moves.
-fn replicas_of(topic: &MetadataResponseTopic) -> Option<usize> {
-    topic.partitions.iter().map(|it| it.replica_nodes.len()).min()
 }
 
 fn cause(error: AdminError) -> Unreadable {
@@ -184,35 +179,38 @@ async fn add_offsets(client: &Client, partitions: &[NamedPartition], found: &mut
 async fn add_access(client: &Client, found: &mut Description) {
     let users = users::list(client).await.map(|all| table(all.iter().map(|it| (&it.user, ""))));
     found.insert(Kind::User, "", users.map_err(cause));
-    let acls = acls::all_if_any(client).await.map(|all| {
-        table(all.iter().flatten().filter(|acl| !fence::is_fence(acl)).map(|acl| (acls::in_short(acl), "")))
-    });
+    let acls = acls::all_if_any(client).await.map(|all| acl_table(all.iter().flatten()));
     found.insert(Kind::Acl, "", acls.map_err(cause));
-    let quotas = quotas::by_entity(client).await.map(|all| {
-        let mut quotas = Table::new();
-        for (entity, limits) in all {
-            let parts = entity
-                .iter()
-                .map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
-            let whom = Vec::from_iter(parts).join(" and ");
-            quotas.extend(table(limits.iter().map(|(name, limit)| (format!("{name} of {whom}"), limit))));
-        }
-        quotas
-    });
-    found.insert(Kind::Quota, "", quotas.map_err(cause));
+    found.insert(Kind::Quota, "", quotas::all(client).await.map(|all| quota_table(&all)).map_err(cause));
 }
 
-async fn add_groups(client: &Client, mirror: &Mirror, topics: &BTreeSet<Str>, found: &mut Description) {
+pub fn acl_table<'a>(all: impl Iterator<Item = &'a Acl>) -> Table {
+    table(all.filter(|acl| !copying::is_fence(acl)).map(|acl| (acls::in_short(acl), "")))
+}
+
+pub fn quota_table(all: &Quotas) -> Table {
+    let name = |(entity, name): &copying::QuotaKey| format!("{name} of {}", copying::entity_in_words(entity));
+    table(all.iter().map(|(key, limit)| (name(key), limit)))
+}
+
+pub fn offset_table<'a>(all: impl Iterator<Item = (&'a NamedPartition, &'a CommittedOffset)>) -> Table {
+    table(all.map(|((topic, index), committed)| (format!("{topic}-{index}"), committed.offset)))
+}
+
+async fn add_groups(
+    client: &Client,
+    has_group: GroupFilter<'_>,
+    topics: &BTreeSet<Str>,
+    found: &mut Description,
+) {
     let mut listed = match groups::listed(client, &[], &[]).await {
         Ok(listed) => listed,
         Err(error) => return found.insert(Kind::GroupOffset, "", Err(cause(error))),
     };
-    listed.retain(|group| group.has_positions() && mirror.has_group(&group.name));
+    listed.retain(|group| group.has_positions() && has_group(&group.name));
     for (group, positions) in groups::positions_of(client, &listed).await {
-        let offsets = positions.map(|all| {
-            let compared = all.iter().filter(|((topic, _), _)| topics.contains(topic));
-            table(compared.map(|((topic, index), committed)| (format!("{topic}-{index}"), committed.offset)))
-        });
+        let offsets =
+            positions.map(|all| offset_table(all.iter().filter(|((it, _), _)| topics.contains(it))));
         found.insert(Kind::GroupOffset, &group, offsets.map_err(cause));
     }
 }

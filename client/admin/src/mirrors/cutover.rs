@@ -169,7 +169,7 @@ impl<'a> Cutover<'a> {
     /// Fails if clients would lose something by the move. The cut-over waits for the groups later.
     async fn compare(&mut self) -> Result<(), AdminError> {
         let Some((source, mirror)) = &self.source else { return Ok(()) };
-        let scope = Scope { topics: &self.topics, has_contents: true, groups_of: None };
+        let scope = Scope { topics: &self.topics, has_contents: true, groups: None };
         let found = comparison::of_copies(self.client, source, scope, Some(mirror)).await?;
         let failures = found.failures(Sides::MIRROR);
         if !failures.is_empty() && !self.options.accepts_differences {

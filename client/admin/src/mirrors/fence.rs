@@ -6,29 +6,13 @@
 use std::collections::BTreeSet;
 
 use metadata::Acl;
-use metadata::acls::{ANY, AclFilter, MATCH, WILDCARD};
-use protocol::access::{Operation, PatternType, Permission, ResourceType};
+use metadata::acls::{ANY, AclFilter, MATCH};
+use metadata::copying::fence;
+use protocol::access::{Permission, ResourceType};
 use protocol::{ErrorCode, Str};
 
 use crate::client::Client;
 use crate::{AdminError, ErrorKind};
-
-fn entry(topic: &Str) -> Acl {
-    Acl {
-        resource_type: ResourceType::Topic.code(),
-        resource_name: topic.clone(),
-        pattern_type: PatternType::Literal.code(),
-        principal: Str::from_static("User:*"),
-        host: Str::from_static(WILDCARD),
-        operation: Operation::Write.code(),
-        permission_type: Permission::Deny.code(),
-    }
-}
-
-/// Whether an ACL has the form of a fence. Such ACLs are not copied, because producers must write to the target.
-pub fn is_fence(acl: &Acl) -> bool {
-    acl.resource_name != *WILDCARD && *acl == entry(&acl.resource_name)
-}
 
 /// Whether an ACL allows any access to a topic.
 fn allows(acl: &Acl, topic: &str) -> bool {
@@ -64,31 +48,14 @@ pub async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), Admin
             .about(format!("topic {topic}"))
             .with_advice(&advice));
     }
-    crate::acls::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
+    crate::acls::create(source, &topics.iter().map(fence).collect::<Vec<_>>()).await
 }
 
 /// Removes the fences and returns the topics that had one.
 pub async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, AdminError> {
     // A user who cannot list ACLs has not created a fence. Another user's fence causes an error on the first write.
     let Ok(Some(all)) = crate::acls::all_if_any(source).await else { return Ok(BTreeSet::new()) };
-    let fenced: BTreeSet<Str> = topics.iter().filter(|topic| all.contains(&entry(topic))).cloned().collect();
-    crate::acls::delete(source, &fenced.iter().map(entry).collect::<Vec<_>>()).await?;
+    let fenced: BTreeSet<Str> = topics.iter().filter(|topic| all.contains(&fence(topic))).cloned().collect();
+    crate::acls::delete(source, &fenced.iter().map(fence).collect::<Vec<_>>()).await?;
     Ok(fenced)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn other_deny_acls_are_not_fences() {
-        let fence = entry(&Str::from("orders"));
-        assert!(is_fence(&fence));
-        let others = [
-            Acl { principal: Str::from("User:bob"), ..fence.clone() },
-            Acl { resource_name: Str::from("*"), ..fence.clone() },
-            Acl { operation: Operation::Read.code(), ..fence },
-        ];
-        assert!(!others.iter().any(is_fence));
-    }
 }

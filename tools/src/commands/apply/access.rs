@@ -211,9 +211,7 @@ impl AccessChanges {
                 Ok(check_cluster(client, Operation::Alter).await?)
             };
         }
-        for some in self.new_acls.chunks(CHANGES_PER_REQUEST_MAX) {
-            acls::create(client, some).await?;
-        }
+        acls::create(client, &self.new_acls).await?;
         users::set(client, self.credentials.clone()).await?;
         for (name, mechanism) in &self.revoked_credentials {
             users::delete_credential(client, name, *mechanism).await?;

@@ -252,7 +252,7 @@ async fn differences(
     topics: &[&MetadataResponseTopic],
 ) -> Result<Vec<String>, String> {
     let names: BTreeSet<Str> = topics.iter().filter_map(|topic| topic.name.clone()).collect();
-    let scope = Scope { topics: &names, has_contents: false, groups_of: None };
+    let scope = Scope { topics: &names, has_contents: false, groups: None };
     let (there, mut here) =
         (comparison::describe(source, scope).await?, comparison::describe(client, scope).await?);
     let settings = comparison::settings_of_topics(source, &Vec::from_iter(names.iter().cloned())).await?;

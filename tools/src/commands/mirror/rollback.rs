@@ -96,7 +96,7 @@ async fn differences(
             format!("topic {name} is not rolled back, because it was created in this cluster; `weir mirror run` can copy it")
         }));
     }
-    let scope = Scope { topics, has_contents: true, groups_of: None };
+    let scope = Scope { topics, has_contents: true, groups: None };
     let mut found = comparison::compare(client, source, scope).await?;
     found.differences.retain(|it| it.kind != Kind::EndOffset && it.source.is_some());
     Ok([notes, found.failures(Sides::ROLLBACK), found.notes(Sides::ROLLBACK)].concat())

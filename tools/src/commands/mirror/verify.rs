@@ -67,7 +67,9 @@ pub(super) async fn run(
     not_copied.missing.into_iter().for_each(|why| output.failure(why));
     not_copied.clashes.into_iter().for_each(|why| output.note(why));
     let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
-    let scope = Scope { topics: &topics, has_contents: true, groups_of: mirror.as_ref() };
+    let has_group = |group: &str| mirror.as_ref().is_some_and(|it| it.has_group(group));
+    let scope =
+        Scope { topics: &topics, has_contents: true, groups: mirror.as_ref().map(|_| &has_group as _) };
     let found = Box::pin(comparison::of_copies(client, &source, scope, mirror.as_ref())).await?;
     let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
     let mut lacking = report(found, remedy, &mut output);
