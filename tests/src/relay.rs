@@ -14,6 +14,7 @@ pub struct Relay {
     is_cut: Arc<AtomicBool>,
     /// Existing connections get one more response.
     ends_after_response: Arc<AtomicBool>,
+    delay: Arc<Mutex<Duration>>,
     streams: Arc<Mutex<Vec<TcpStream>>>,
 }
 
@@ -40,14 +41,16 @@ impl Relay {
     fn carry(&self, from: &TcpStream, to: &TcpStream, ends_now: &Arc<AtomicBool>) {
         let (mut from, mut to) =
             (from.try_clone().expect("a second handle"), to.try_clone().expect("a second handle"));
-        let ends_now = Arc::clone(ends_now);
+        let (ends_now, delay) = (Arc::clone(ends_now), *self.delay.lock().expect("no thread panics"));
         self.streams.lock().expect("no thread panics").push(from.try_clone().expect("a second handle"));
         std::thread::spawn(move || {
             let mut buffer = vec![0; 64 * 1024];
-            while let Ok(n @ 1..) = from.read(&mut buffer)
-                && to.write_all(&buffer[..n]).is_ok()
-                && !ends_now.load(Ordering::SeqCst)
-            {}
+            while let Ok(n @ 1..) = from.read(&mut buffer) {
+                std::thread::sleep(delay);
+                if to.write_all(&buffer[..n]).is_err() || ends_now.load(Ordering::SeqCst) {
+                    break;
+                }
+            }
             let _ = to.shutdown(Shutdown::Both);
         });
     }
@@ -55,6 +58,11 @@ impl Relay {
     /// Applies to new connections, like a change in DNS.
     pub fn switch_to(&self, port: u16) {
         self.target.store(port, Ordering::SeqCst);
+    }
+
+    /// Applies to each direction of new connections.
+    pub fn set_delay(&self, delay: Duration) {
+        *self.delay.lock().expect("no thread panics") = delay;
     }
 
     pub fn set_cut(&self, is_cut: bool) {

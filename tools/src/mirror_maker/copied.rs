@@ -29,6 +29,9 @@ const TURN_BYTES: usize = 16 << 20;
 /// The minimum and maximum of the exponential retry backoff.
 const RETRY_WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(16)];
 
+/// False after a signal, or if another process may have taken over.
+pub(super) type MayCopy<'a> = &'a (dyn Fn() -> bool + Sync);
+
 pub(super) struct CopiedPartition {
     host: Host,
     /// The source partition.
@@ -117,9 +120,10 @@ impl CopiedPartition {
         &mut self,
         clusters: (&Cluster, &Cluster),
         end: i64,
+        may_copy: MayCopy<'_>,
     ) -> Result<(), String> {
         self.end = end;
-        let done = self.copy(clusters, end).await;
+        let done = self.copy(clusters, end, may_copy).await;
         let now = self.host.clock().now();
         self.wait = done.is_err().then(|| {
             let wait = self.wait.map_or(RETRY_WAITS[0], |(last, _)| (last * 2).min(RETRY_WAITS[1]));
@@ -131,7 +135,12 @@ impl CopiedPartition {
         done
     }
 
-    async fn copy(&mut self, (source, target): (&Cluster, &Cluster), end: i64) -> Result<(), String> {
+    async fn copy(
+        &mut self,
+        (source, target): (&Cluster, &Cluster),
+        end: i64,
+        may_copy: MayCopy<'_>,
+    ) -> Result<(), String> {
         if let Some(same) = self.unproven {
             if takeover::is_other(source, target, &self.key, self.output.place(), same).await? {
                 let (topic, partition) = &self.key;
@@ -171,6 +180,8 @@ impl CopiedPartition {
                         }
                         return Err(why);
                     }
+                    // A distant source that is being written always has more.
+                    is_at_end = reader.offset() >= end || !may_copy();
                 }
                 Step::End => is_at_end = true,
                 step => self.recover(source, &mut reader, next, step).await?,

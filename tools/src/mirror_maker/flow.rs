@@ -18,7 +18,7 @@ use protocol::{Str, Uuid};
 use tokio::sync::mpsc;
 use wire::client::NamedPartition;
 
-use super::copied::CopiedPartition;
+use super::copied::{CopiedPartition, MayCopy};
 use super::election::Election;
 use super::groups::{Groups, Round};
 use super::internal::{self, KeyValue};
@@ -70,7 +70,7 @@ pub(super) async fn run(host: Host, flow: Flow, metrics: Metrics, stopping: Stop
         while !stopping.load(Ordering::Relaxed) {
             if !election.may_copy() {
                 host.clock().sleep(REST).await;
-            } else if let Err(why) = Box::pin(copy(&host, &flow, &metrics, &may_copy)).await {
+            } else if let Err(why) = Box::pin(copy(&host, &flow, &metrics, (&election, &may_copy))).await {
                 tracing::warn!(source, target, why, "replication flow failed; restarting it");
                 host.clock().sleep(RETRY_WAIT).await;
             }
@@ -80,13 +80,11 @@ pub(super) async fn run(host: Host, flow: Flow, metrics: Metrics, stopping: Stop
     election.leave(&connect()).await;
 }
 
-/// False after a signal, or if another process may have taken over.
-type MayCopy<'a> = &'a (dyn Fn() -> bool + Sync);
-
 /// The state of a running flow.
 struct Copying<'a> {
     host: &'a Host,
     flow: &'a Flow,
+    election: &'a Election,
     source: Client,
     target: Client,
     positions: Positions,
@@ -104,8 +102,13 @@ struct Copying<'a> {
 }
 
 /// Runs until shutdown or until the whole flow fails.
-async fn copy(host: &Host, flow: &Flow, metrics: &FlowMetrics, may_copy: MayCopy<'_>) -> Result<(), String> {
-    let mut copying = Box::pin(Copying::begin(host, flow, metrics)).await?;
+async fn copy(
+    host: &Host,
+    flow: &Flow,
+    metrics: &FlowMetrics,
+    (election, may_copy): (&Election, MayCopy<'_>),
+) -> Result<(), String> {
+    let mut copying = Box::pin(Copying::begin(host, flow, metrics, election)).await?;
     let (rounds, received) = mpsc::channel(1);
     let groups = Groups::new(flow, (copying.source.clone(), copying.target.clone()), metrics).run(received);
     let done = match select(Box::pin(copying.run(may_copy, &rounds)), Box::pin(groups)).await {
@@ -113,11 +116,16 @@ async fn copy(host: &Host, flow: &Flow, metrics: &FlowMetrics, may_copy: MayCopy
         Either::Right(_) => Ok(()),
     };
     // Save the positions, or the last records would be copied again.
-    done.and(copying.positions.write(&copying.target).await)
+    done.and(copying.write_positions().await)
 }
 
 impl<'a> Copying<'a> {
-    async fn begin(host: &'a Host, flow: &'a Flow, metrics: &'a FlowMetrics) -> Result<Copying<'a>, String> {
+    async fn begin(
+        host: &'a Host,
+        flow: &'a Flow,
+        metrics: &'a FlowMetrics,
+        election: &'a Election,
+    ) -> Result<Copying<'a>, String> {
         let source = Client::new(host.clone(), &flow.source.client, false);
         let target = Client::new(host.clone(), &flow.target.client, false);
         let alias = &flow.source.alias;
@@ -125,6 +133,7 @@ impl<'a> Copying<'a> {
         let mut copying = Copying {
             host,
             flow,
+            election,
             source,
             target,
             positions,
@@ -198,7 +207,7 @@ impl<'a> Copying<'a> {
             let pause = Box::pin(self.turn(may_copy)).await?;
             let is_at_rest = !pause.is_zero();
             if positions.is_now(now) {
-                self.positions.write(&self.target).await?;
+                self.write_positions().await?;
             }
             // Only offsets of copied records can be translated.
             if (is_at_rest || now >= checkpoints.next + RETRY_WAIT) && rounds.capacity() > 0 {
@@ -223,6 +232,12 @@ impl<'a> Copying<'a> {
         // A recreated topic is a different topic.
         let is_same = |own: &CopiedPartition, id: &Uuid| !is_other_topic(own.topic_id, *id);
         self.partitions.retain(|key, own| found.get(key).is_some_and(|id| is_same(own, id)));
+        // The offsets of a deleted copy would make groups skip records in the next one.
+        self.former.retain(|(topic, _), _| !self.topics.uncopied.contains(topic));
+        for own in self.partitions.values_mut().filter(|it| self.topics.uncopied.contains(&it.key.0)) {
+            own.output.translation = Arc::default();
+            own.forget_sync();
+        }
         for (key, id) in found {
             if !self.partitions.contains_key(&key) {
                 let known = (self.positions.known(&key, id), self.former.remove(&key).unwrap_or_default());
@@ -265,7 +280,8 @@ impl<'a> Copying<'a> {
             if !may_copy() {
                 break;
             }
-            let turns = some.iter_mut().map(|(partition, end)| partition.copy_available(clusters, *end));
+            let turns =
+                some.iter_mut().map(|(partition, end)| partition.copy_available(clusters, *end, may_copy));
             let done = join_all(turns).await;
             for ((partition, end), done) in some.iter_mut().zip(done) {
                 let next = partition.next().unwrap_or(0);
@@ -287,9 +303,18 @@ impl<'a> Copying<'a> {
         Ok(pause)
     }
 
+    /// A process that was replaced must not undo the progress of its successor.
+    async fn write_positions(&mut self) -> Result<(), String> {
+        if self.election.may_copy() { self.positions.write(&self.target).await } else { Ok(()) }
+    }
+
+    /// The last copies of a replaced process follow newer records, which a group would skip with their offsets.
     async fn write_syncs(&mut self) {
         let now = self.host.clock().now();
-        let Some(wished) = self.offset_syncs.filter(|_| now >= self.syncs_from) else { return };
+        let Some(wished) = self.offset_syncs.filter(|_| now >= self.syncs_from && self.election.may_copy())
+        else {
+            return;
+        };
         let partitions = self.partitions.values_mut();
         let syncs: Vec<KeyValue> =
             partitions.filter_map(|partition| partition.sync(wished.records_max)).collect();

@@ -45,18 +45,9 @@ const STORAGE: &[&str] =
 const CONSUMER: &[&str] = &["isolation.level", "auto.offset.reset"];
 /// Unsupported settings with a visible effect: the name, the neutral value, and what Weir does instead.
 const WITHOUT_EFFECT: &[(&str, &str, &str)] = &[
-    ("key.converter", BYTES, "keys are copied as they are"),
-    ("value.converter", BYTES, "values are copied as they are"),
-    ("header.converter", BYTES, "headers are copied as they are"),
-    (
-        "forwarding.admin.class",
-        "org.apache.kafka.clients.admin.ForwardingAdmin",
-        "topics are created directly in the target cluster",
-    ),
     ("metric.reporters", "org.apache.kafka.common.metrics.JmxReporter", "--metrics serves the metrics"),
     ("offsets.storage.topic", "", "positions are stored in offset.storage.topic"),
     ("compression.type", "", "records keep the compression that they have at the source"),
-    ("interceptor.classes", "", "Java classes cannot be loaded"),
     ("client.rack", "", "records are fetched from the leaders"),
 ];
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
@@ -104,6 +95,16 @@ const REFUSED: &[(&str, &str)] = &[
     ("config.property.filter.class", "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"),
 ];
 
+/// Java plug-ins that workers and clients can have, and their neutral values.
+const PLUG_INS: &[(&str, &str)] = &[
+    ("key.converter", BYTES),
+    ("value.converter", BYTES),
+    ("header.converter", BYTES),
+    ("interceptor.classes", ""),
+    ("forwarding.admin.class", "org.apache.kafka.clients.admin.ForwardingAdmin"),
+    ("ssl.engine.factory.class", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"),
+];
+
 /// The scope of a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
@@ -117,6 +118,12 @@ pub(super) fn check(properties: &Properties, clusters: &[&str]) -> Result<Vec<St
     let mut notes = vec!["records are delivered at least once".to_owned()];
     for (full, value) in properties.0.iter().filter(|(name, _)| *name != "clusters") {
         let (place, name) = place_of(full, clusters);
+        if let Some((_, harmless)) = PLUG_INS.iter().find(|(known, _)| name.ends_with(known)) {
+            if value.is_empty() || value == harmless {
+                continue;
+            }
+            return Err(format!("{full} is not supported, because Weir cannot load the Java class {value}"));
+        }
         if place != Place::Cluster
             && let Some((_, harmless)) = REFUSED.iter().find(|(known, _)| begins(name, known))
         {
@@ -239,7 +246,6 @@ mod tests {
             ("a->b.security.protocol=SSL", "a.security.protocol"),
             ("topics.blacklist=x", "acts as topics.exclude"),
             ("a->b.groups.blacklist=x", "acts as groups.exclude"),
-            ("value.converter=org.apache.kafka.connect.json.JsonConverter", "copied as they are"),
             ("b.producer.compression.type=zstd", "keep the compression"),
             ("a->b.producer.override.compression.type=zstd", "keep the compression"),
             ("a.consumer.client.rack=r1", "from the leaders"),
@@ -252,7 +258,13 @@ mod tests {
 
     #[test]
     fn properties_that_would_change_the_copied_records_are_rejected() {
-        for property in ["a->b.transforms=mask", "predicates=x", "topic.filter.class=com.example.Own"] {
+        for property in [
+            "a->b.transforms=mask",
+            "predicates=x",
+            "topic.filter.class=com.example.Own",
+            "value.converter=org.apache.kafka.connect.json.JsonConverter",
+            "b.producer.interceptor.classes=com.example.Encrypt",
+        ] {
             assert!(note_for(property).expect_err("refused").contains("not supported"), "{property}");
         }
     }

@@ -23,18 +23,19 @@ impl Patterns {
     }
 }
 
-/// A Java regular expression that may begin with lookaheads. Users often exclude topics with `(?!test-).*`.
+/// A Java regular expression that may begin with lookaheads and end with lookbehinds. Users often exclude topics with
+/// `(?!test-).*` or `.*(?<!-dlq)`.
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
-    /// The lookaheads: `true` for a positive one, `false` for a negative one.
-    begins: Vec<(bool, Regex)>,
+    /// `true` for a positive lookahead or lookbehind, `false` for a negative one.
+    conditions: Vec<(bool, Regex)>,
     whole: Regex,
     text: String,
 }
 
 impl Pattern {
     pub(super) fn new(text: &str) -> Result<Pattern, String> {
-        let (mut begins, mut rest) = (Vec::new(), text);
+        let (mut conditions, mut rest) = (Vec::new(), text);
         loop {
             let after_anchor = rest.strip_prefix('^').unwrap_or(rest);
             let Some((is_wanted, inside)) = (after_anchor.strip_prefix("(?!").map(|inside| (false, inside)))
@@ -43,18 +44,22 @@ impl Pattern {
                 break;
             };
             let end = end_of_group(inside).ok_or("a group is not closed")?;
-            begins.push((is_wanted, regex(&inside[..end], "")?));
+            conditions.push((is_wanted, regex(&inside[..end], "")?));
             rest = &inside[end + 1..];
         }
-        // A lookahead would apply only to the alternative that contains it.
-        if !begins.is_empty() && has_alternatives(rest) {
-            return Err("a lookahead in one of several alternatives cannot be used".to_owned());
+        while let Some((before, is_wanted, inside)) = last_lookbehind(rest) {
+            conditions.push((is_wanted, regex(&format!(".*(?:{inside})"), "$")?));
+            rest = before;
         }
-        Ok(Pattern { begins, whole: regex(rest, "$")?, text: text.to_owned() })
+        // A lookahead would apply only to the alternative that contains it.
+        if !conditions.is_empty() && has_alternatives(rest) {
+            return Err("a lookahead or lookbehind in one of several alternatives cannot be used".to_owned());
+        }
+        Ok(Pattern { conditions, whole: regex(rest, "$")?, text: text.to_owned() })
     }
 
     fn is_match(&self, name: &str) -> bool {
-        self.begins.iter().all(|(is_wanted, begin)| begin.is_match(name) == *is_wanted)
+        self.conditions.iter().all(|(is_wanted, regex)| regex.is_match(name) == *is_wanted)
             && self.whole.is_match(name)
     }
 }
@@ -89,6 +94,15 @@ fn end_of_group(text: &str) -> Option<usize> {
     depths(text).find(|(_, _, depth)| *depth < 0).map(|(at, _, _)| at)
 }
 
+/// Splits a pattern that ends with a lookbehind.
+fn last_lookbehind(text: &str) -> Option<(&str, bool, &str)> {
+    let text = text.strip_suffix('$').unwrap_or(text);
+    let (start, ..) = depths(text).filter(|(_, c, depth)| (*c, *depth) == ('(', 1)).last()?;
+    let (kind, inside) = text[start..].strip_prefix("(?<")?.split_at_checked(1)?;
+    let end = end_of_group(inside).filter(|end| end + 1 == inside.len() && ["=", "!"].contains(&kind))?;
+    Some((&text[..start], kind == "=", &inside[..end]))
+}
+
 fn has_alternatives(text: &str) -> bool {
     depths(text).any(|(_, c, depth)| c == '|' && depth == 0)
 }
@@ -110,6 +124,9 @@ mod tests {
             ("(?!x)(?=.*y).*", "any", true),
             ("(?!x)(?=.*y).*", "xy", false),
             ("(?!x)(?=.*y).*", "a", false),
+            (".*(?<!-dlq)", "a-dlq", false),
+            ("^.*(?<!-dlq|-retry)$", "a-dlq-b", true),
+            ("(?!x).*(?<=s)", "orders", true),
             ("\\Qa.b\\E.*", "a.bc", true),
             ("\\Qa.b\\E.*", "axbc", false),
         ] {

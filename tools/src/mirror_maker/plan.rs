@@ -185,14 +185,15 @@ impl Plan {
             if is_enabled(properties, flow, has_heartbeats) {
                 plan.flows.push(Flow::of(properties, flow)?);
             }
-            if has_heartbeats {
+            let interval = properties.seconds(flow, "emit.heartbeats.interval.seconds", 1)?;
+            if let Some(every) = interval.filter(|_| has_heartbeats) {
                 let there = side(properties, flow, Role::Target)?;
                 let alias = properties.get(flow, "source.cluster.alias").unwrap_or(source);
                 plan.heartbeats.push(Heartbeat {
                     source: alias.to_owned(),
                     target: there.alias,
                     client: there.client,
-                    every: properties.seconds(flow, "emit.heartbeats.interval.seconds", 1)?,
+                    every,
                     replicas: properties.replicas(flow, "heartbeats.topic.replication.factor", 3)?,
                 });
             }
@@ -266,10 +267,10 @@ impl Flow {
                 excluded: properties.patterns(flow, exclude, excluded)?,
             })
         };
-        let every = |name: &str, is_default: bool, default: u64| {
+        let every = |name: &str, is_default: bool, default: i64| {
             let interval = properties.seconds(flow, &format!("{name}.interval.seconds"), default)?;
             let is_on = properties.flag(flow, &format!("{name}.enabled"), is_default)?;
-            Ok::<_, String>(is_on.then_some(interval))
+            Ok::<_, String>(interval.filter(|_| is_on))
         };
         let flag = |name: &str, default: bool| properties.flag(flow, name, default);
         // The fallback keeps the configurations of earlier Weir releases working.

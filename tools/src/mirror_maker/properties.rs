@@ -107,8 +107,15 @@ impl Properties {
         self.parse(flow, name, default, "number of replicas")
     }
 
-    pub(super) fn seconds(&self, flow: Direction<'_>, name: &str, default: u64) -> Result<Duration, String> {
-        Ok(Duration::from_secs(self.parse(flow, name, default, "number of seconds")?.max(1)))
+    /// None for a negative interval, which turns its task off.
+    pub(super) fn seconds(
+        &self,
+        flow: Direction<'_>,
+        name: &str,
+        default: i64,
+    ) -> Result<Option<Duration>, String> {
+        let seconds = self.parse(flow, name, default, "number of seconds")?;
+        Ok(u64::try_from(seconds).ok().map(|it| Duration::from_secs(it.max(1))))
     }
 
     pub(super) fn storage_number<T: FromStr>(

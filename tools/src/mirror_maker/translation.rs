@@ -28,6 +28,10 @@ pub(super) struct Translation {
 impl Translation {
     /// Records that `count` records starting at `upstream` were written starting at `downstream`.
     pub(super) fn note(&mut self, upstream: i64, downstream: i64, count: i64) {
+        // The topic was created again at the target.
+        if self.last().is_some_and(|(_, last)| downstream < last) {
+            self.runs.clear();
+        }
         // Records that are copied again replace their earlier translations.
         self.runs.truncate(self.runs.partition_point(|run| run.upstream < upstream));
         if let Some(last) = self.runs.back_mut() {
@@ -85,6 +89,8 @@ mod tests {
         assert_eq!((known.translate(3), known.translate(7)), (Some(3), Some(12)));
         known.note(0, 15, 2);
         assert_eq!((known.translate(0), known.translate(7)), (Some(15), Some(17)), "a recreated topic");
+        known.note(100, 0, 5);
+        assert_eq!((known.translate(1), known.translate(101)), (None, Some(1)), "a recreated copy");
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! Tests `weir mirror run` with several processes, with flows in both directions, and with groups far behind.
 
+use std::io::Write as _;
+
 use serde_json::json;
 use tests::command::Cli;
+use tests::relay::Relay;
 
 use super::*;
 
@@ -63,6 +66,40 @@ fn of_several_processes_one_copies_and_another_takes_over() {
     drop(second);
     a.produce("t", 30..40);
     numbers_up_to(&b, "a.t", 39);
+}
+
+#[test]
+fn a_distant_source_with_steady_writes_delays_neither_new_topics_nor_the_end() {
+    let (mut nodes, [a, b], file) = start("topics=t,later\n");
+    let (own, far, relayed) = (nodes[0].port, tests::process::free_port(), tests::process::free_port());
+    let controller = nodes[0].controller_port;
+    nodes[0].stop();
+    nodes[0].add_settings([
+        format!("listeners=PLAINTEXT://:{own},FAR://:{far},CONTROLLER://:{controller}")
+            .replace("//:", "//127.0.0.1:"),
+        format!("advertised.listeners=PLAINTEXT://127.0.0.1:{own},FAR://127.0.0.1:{relayed}"),
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
+    ]);
+    Node::launch_all(&mut nodes[..1]);
+    Relay::between(relayed, far).set_delay(std::time::Duration::from_millis(100));
+    let text = std::fs::read_to_string(&file).unwrap().replace(&a.0, &format!("127.0.0.1:{relayed}"));
+    std::fs::write(&file, text).unwrap();
+    a.create("t", 1);
+    let mut writer = a.command("produce t -p 0").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let mut input = writer.stdin.take().unwrap();
+    std::thread::spawn(move || {
+        let mut numbers = 0..;
+        while writeln!(input, "{}", numbers.next().unwrap()).is_ok() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+    });
+    let _writer = Maker(writer);
+    let maker = Maker::weir(&file);
+    numbers_up_to(&b, "a.t", 9);
+    a.create("later", 1);
+    a.produce("later", 0..4);
+    numbers_up_to(&b, "a.later", 3);
+    maker.stop();
 }
 
 #[test]
