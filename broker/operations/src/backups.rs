@@ -176,7 +176,8 @@ async fn save_cluster(
 ) -> Result<(), RemoteError> {
     let secret = backup_secret(&context.logs.config.server);
     let key = secret.map(|secret| BackupKey::new(&secret, &term.lineage.to_string()));
-    let state = cluster_state::of(image, context.logs.log_dirs.cluster_id.as_str(), key.as_ref());
+    let mut state = cluster_state::of(image, context.logs.log_dirs.cluster_id.as_str(), key.as_ref());
+    cluster_state::add_effective_settings(&mut state, image, &context.logs.config);
     let backup = context.backup(term, state);
     let version = image.features.has_weir_formats_2().then(|| backup.state.clone());
     if context.save(writers, backup, version).await? {

@@ -1,4 +1,4 @@
-//! Compares a cluster with its copy, for a migration, a rollback or a drill.
+//! Compares a cluster with its copy, for a migration, a rollback, a drill or a restore.
 //!
 //! A description is a set of tables of names and values. Every name is compared, unless `is_ignored` lists it.
 //!
@@ -11,7 +11,11 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::{Str, config};
+use protocol::config::Configs;
+use protocol::{CollectMap, Str, config};
+
+use crate::Image;
+use crate::config_layers::{ConfigLayers, TopicConfigs};
 
 pub use risk::{Risk, risk_of_setting};
 pub use words::Sides;
@@ -163,6 +167,19 @@ pub fn is_ignored(kind: Kind, name: &str) -> bool {
         _ => return false,
     };
     name.contains(".replication.throttled.") || beginnings.iter().any(|start| name.starts_with(start))
+}
+
+/// The settings of a topic that sets none, on one broker.
+pub fn topic_defaults(image: &Image, server: &Configs, node_id: i32) -> BTreeMap<String, String> {
+    let defaults = TopicConfigs::new(image, server, node_id, "");
+    config::topic().iter().map(|it| (it.name.to_string(), defaults.value(it.name).to_string())).collect_map()
+}
+
+/// The effective settings of one broker, without the sensitive ones. A URL among them may still have a secret.
+pub fn broker_settings(image: &Image, server: &Configs, node_id: i32) -> BTreeMap<String, String> {
+    let layers = ConfigLayers::new(image, server, node_id);
+    let public = config::server().iter().filter(|it| !it.is_sensitive());
+    public.map(|it| (it.name.to_string(), layers.value(it.name).to_string())).collect_map()
 }
 
 /// Whether two texts are the same value. Case, blanks and the order of a list do not matter.

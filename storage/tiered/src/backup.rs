@@ -160,6 +160,11 @@ pub struct ClusterState {
     /// The dynamic defaults with a user or parameters in a URL, as its secrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_configs: Option<SavedResource>,
+    /// The effective settings of the brokers, and of a topic that sets none. Both are empty below `weir.version` 4.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub broker_settings: Settings,
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub topic_defaults: Settings,
     /// By group id.
     pub group_configs: BTreeMap<String, Settings>,
     /// None below `weir.version` 2.

@@ -87,6 +87,9 @@ pub struct ClusterRestoreArgs {
     /// secrets of deliveries are not restored
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<std::path::PathBuf>,
+    /// Succeed even if a difference between the backup and this cluster puts records, durability or access at risk
+    #[arg(long, conflicts_with = "dry_run")]
+    pub accept_differences: bool,
     #[command(flatten)]
     pub bucket: BucketArgs,
 }

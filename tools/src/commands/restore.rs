@@ -6,6 +6,7 @@
 mod access;
 mod admission;
 pub(crate) mod cluster;
+mod comparison;
 pub(crate) mod deleted_topic;
 mod deliveries;
 mod documents;
@@ -124,11 +125,10 @@ impl Destination {
 
 /// Mirrors and replication throttles refer to the former cluster.
 fn is_restored(setting: &str) -> bool {
-    !setting.starts_with("weir.mirror")
+    !metadata::pair::objects::is_state_of_topic(setting)
         && setting != STORE_ID
         && setting != PENDING
         && !setting.contains(".replication.throttled.")
-        && setting != topics::RESTORED_FROM
 }
 
 fn to_message(error: tiered::RemoteError) -> String {

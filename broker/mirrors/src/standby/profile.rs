@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::comparison::{Comparison, Description, INTERNAL_TOPICS, Kind, Sides, Unreadable, table};
-use metadata::config_layers::{ConfigLayers, TopicConfigs};
+use metadata::comparison::{self, Comparison, Description, INTERNAL_TOPICS, Kind, Sides, Unreadable, table};
 use metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, WEIR_VERSION};
 use metadata::pair::objects::calls::{Check, Content, Finding, Profile};
 use metadata::pair::objects::{self, Fields, Key, PARTITIONS, REPLICAS};
@@ -41,15 +40,12 @@ pub(super) fn live_brokers(image: &Image) -> usize {
 
 pub(super) fn of(context: &MirrorContext, image: &Image) -> Profile {
     let config = &context.config;
-    let defaults = TopicConfigs::new(image, &config.server, config.node_id, "");
-    let defaults =
-        config::topic().iter().map(|it| (it.name.to_string(), defaults.value(it.name).to_string()));
     let is_for_clients = |name: &str| config.listeners.len() == 1 || config.inter_broker_listener != *name;
     let listeners = config.listeners.iter().filter(|it| is_for_clients(&it.name));
     Profile {
         brokers: live_brokers(image),
         settings: settings(context, image),
-        topic_defaults: Some(defaults.collect_map()),
+        topic_defaults: Some(comparison::topic_defaults(image, &config.server, config.node_id)),
         listeners: Some(
             listeners.map(|it| (it.name.to_string(), it.protocol.name().to_owned())).collect_map(),
         ),
@@ -59,12 +55,9 @@ pub(super) fn of(context: &MirrorContext, image: &Image) -> Profile {
 
 fn settings(context: &MirrorContext, image: &Image) -> BTreeMap<String, String> {
     let server = &context.config.server;
-    let layers = ConfigLayers::new(image, server, context.config.node_id);
-    let public = config::server().iter().filter(|it| !it.is_sensitive());
-    let values = public.map(|it| (it.name.to_string(), layers.value(it.name).to_string()));
-    let is_sent =
-        |name: &str, value: &str| REQUIRED_EQUAL.contains(&name) || !deliveries::is_secret(name, value);
-    let mut settings = values.filter(|(name, value)| is_sent(name, value)).collect_map();
+    let mut settings = comparison::broker_settings(image, server, context.config.node_id);
+    settings
+        .retain(|name, value| REQUIRED_EQUAL.contains(&name.as_str()) || !deliveries::is_secret(name, value));
     settings.extend(FEATURES.map(|name| (name.to_owned(), image.features.level(name).to_string())));
     for (topic, setting) in INTERNAL_TOPICS {
         let first = image.topics.by_name(topic).and_then(|it| it.partition(0));

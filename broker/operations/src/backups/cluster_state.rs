@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use metadata::comparison::{self, Kind};
 use metadata::config_layers::definition_of;
 use metadata::configs::Values;
 use metadata::deliveries::{self, Delivery, OWNER, PAUSED, PENDING, RESET, SKIP, STATE};
 use metadata::documents::{DocumentKind, KEY_SECRET, is_content};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::InternalTopic;
+use settings::config::BrokerConfig;
 use tiered::TopicEntry;
 use tiered::backup::{
     Access, BackupKey, ClusterState, SavedAcl, SavedQuota, SavedResource, SavedTopic, SavedUser, Settings,
@@ -20,7 +22,7 @@ use crate::tiering::topic_entry;
 pub(super) fn is_same(a: &Image, b: &Image) -> bool {
     a.topics.names() == b.topics.names()
         && a.topics.partition_count() == b.topics.partition_count()
-        && a.features.has_weir_formats_2() == b.features.has_weir_formats_2()
+        && Arc::ptr_eq(&a.features, &b.features)
         && Arc::ptr_eq(&a.configs, &b.configs)
         && Arc::ptr_eq(&a.acls, &b.acls)
         && Arc::ptr_eq(&a.client_quotas, &b.client_quotas)
@@ -48,6 +50,20 @@ pub(super) fn of(image: &Image, cluster_id: &str, key: Option<&BackupKey>) -> Cl
         streams: saved_documents(image, DocumentKind::Stream, key),
         access_keys: saved_documents(image, DocumentKind::AccessKey, key),
         service_state: saved_documents(image, DocumentKind::Other, key),
+        ..ClusterState::default()
+    }
+}
+
+/// Adds the settings that the config file of this broker contributes to.
+pub(super) fn add_effective_settings(state: &mut ClusterState, image: &Image, config: &BrokerConfig) {
+    if image.features.has_weir_formats_4() {
+        let is_saved = |kind, name: &str, value: &str| {
+            !comparison::is_ignored(kind, name) && !deliveries::is_secret(name, value)
+        };
+        state.broker_settings = comparison::broker_settings(image, &config.server, config.node_id);
+        state.broker_settings.retain(|name, value| is_saved(Kind::BrokerSetting, name, value));
+        state.topic_defaults = comparison::topic_defaults(image, &config.server, config.node_id);
+        state.topic_defaults.retain(|name, value| is_saved(Kind::TopicSetting, name, value));
     }
 }
 

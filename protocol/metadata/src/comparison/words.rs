@@ -16,6 +16,7 @@ pub struct Sides {
 impl Sides {
     pub const MIRROR: Sides = Sides { source: "at the source", copy: "here" };
     pub const ROLLBACK: Sides = Sides { source: "here", copy: "at the source" };
+    pub const RESTORE: Sides = Sides { source: "in the backup", copy: "here" };
     pub const PAIR: Sides = Sides { source: "at the primary", copy: "at the standby" };
 }
 

@@ -324,10 +324,12 @@ impl Search<'_> {
         Ok(Ok(()))
     }
 
-    /// The copy of a mirror has the times of its source, and a topic that no longer copies never becomes complete.
+    /// The copy of a mirror or of an unfinished restore has the times of its source, and a topic that no longer copies never becomes complete.
     fn is_ignored(&self, topic: &SavedTopic) -> bool {
         self.query.ignored_topics.contains(&topic.name)
-            || topic.configs.get("weir.mirror").is_some_and(|mirror| !mirror.is_empty())
+            || ["weir.mirror", "weir.remote.restored.from"]
+                .iter()
+                .any(|name| topic.configs.get(*name).is_some_and(|it| !it.is_empty()))
             || is_on(&topic.configs, "remote.log.copy.disable")
     }
 

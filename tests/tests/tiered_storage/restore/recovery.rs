@@ -267,3 +267,26 @@ fn a_backup_whose_manifest_was_deleted_is_copied_again() {
     site.weir("cluster restore");
     assert_eq!(site.records("state", "-p 0"), records);
 }
+
+#[test]
+fn a_restore_keeps_inherited_settings_and_fails_for_a_difference_that_is_a_risk() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost =
+        Site::start(1, bucket.path(), &[CLUSTER_ID, "log.retention.hours=-1", "message.max.bytes=5000000"]);
+    lost.create_filled("t");
+    lost.wait_for_backup(1, 0);
+    drop(lost);
+
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID, "log.roll.ms=7654321"]);
+    site.weir("config set broker default message.max.bytes=2000000");
+    let output = site.cli.run("cluster restore");
+    let said = [
+        "max.message.bytes of topic t is 5000000 in the backup",
+        "keeps consumers and producers out",
+        "7654321",
+    ];
+    assert!(output.code == 1 && said.iter().all(|text| output.err.contains(text)), "{output:?}");
+    assert_eq!(site.cli.rows("config describe topic t -c retention.ms", &["value"]), json!([["-1"]]));
+    site.weir("cluster restore --accept-differences");
+    assert_eq!(site.records("t", "-p 0").len(), 3);
+}

@@ -1,21 +1,16 @@
 //! Restores quotas and ACLs. Quotas that the new cluster has already are kept.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use admin::client::Client;
 use admin::{Remarks, acls, quotas};
 use metadata::acls::Acl;
-use protocol::messages::alter_client_quotas_request::EntityData;
+use metadata::copying::{self, Quotas};
 use protocol::{CollectMap, Str};
 use tiered::backup::{Access, SavedAcl};
 
-/// The controller limits the records of one request.
-const ACLS_PER_REQUEST: usize = 5000;
-
 pub(super) async fn restore(client: &Client, access: &Access, remarks: &mut Remarks) {
-    let results =
-        [("quotas", add_quotas(client, access, remarks).await), ("ACLs", add_acls(client, access).await)];
-    for (what, result) in results {
+    let quotas = add_quotas(client, access).await;
+    let acls = acls::create(client, &saved_acls(access)).await.map_err(String::from);
+    for (what, result) in [("quotas", quotas), ("ACLs", acls)] {
         if let Err(why) = result {
             remarks.failure(format!("{what} were not restored: {why}"));
         }
@@ -31,38 +26,32 @@ pub(super) async fn check(client: &Client, access: &Access, remarks: &mut Remark
     }
 }
 
-async fn add_quotas(client: &Client, access: &Access, remarks: &mut Remarks) -> Result<(), String> {
+async fn add_quotas(client: &Client, access: &Access) -> Result<(), String> {
     if access.quotas.is_empty() {
         return Ok(());
     }
-    let mut present = BTreeSet::new();
-    for entry in quotas::describe(client).await? {
-        let parts = entry.entity.iter();
-        let entity: BTreeMap<String, Option<String>> = parts
-            .map(|one| (one.entity_type.to_string(), one.entity_name.as_deref().map(str::to_owned)))
-            .collect_map();
-        present.extend(entry.values.iter().map(|value| (entity.clone(), value.key.to_string())));
-    }
-    for quota in &access.quotas {
-        let new =
-            quota.limits.iter().filter(|(key, _)| !present.contains(&(quota.entity.clone(), (*key).clone())));
-        let changes: Vec<_> = new
-            .map(|(key, limit)| quotas::parse_change(&format!("{key}={limit}")))
-            .collect::<Result<_, _>>()?;
-        let part = |(kind, name): (&String, &Option<String>)| EntityData {
-            entity_type: Str::from(kind.as_str()),
-            entity_name: name.as_deref().map(Str::from),
-            ..Default::default()
-        };
-        if !changes.is_empty() {
-            let altered = quotas::alter(client, quota.entity.iter().map(part).collect(), changes).await;
-            altered.unwrap_or_else(|why| remarks.failure(why));
-        }
-    }
-    Ok(())
+    let present = quotas::all(client).await?;
+    let mut wanted = saved_quotas(access)?;
+    wanted.retain(|key, _| !present.contains_key(key));
+    Ok(quotas::change(client, &copying::quota_changes(&present, &wanted, |_| false)).await?)
 }
 
-async fn add_acls(client: &Client, access: &Access) -> Result<(), String> {
+pub(super) fn saved_quotas(access: &Access) -> Result<Quotas, String> {
+    let mut all = Quotas::new();
+    for quota in &access.quotas {
+        let parts = quota.entity.iter();
+        let entity = parts
+            .map(|(kind, name)| (Str::from(kind.as_str()), name.as_deref().map(Str::from)))
+            .collect_map();
+        for (name, limit) in &quota.limits {
+            let read = quotas::parse_change(&format!("{name}={limit}"))?;
+            all.insert((entity.clone(), read.key), read.value);
+        }
+    }
+    Ok(all)
+}
+
+pub(super) fn saved_acls(access: &Access) -> Vec<Acl> {
     let acl = |saved: &SavedAcl| Acl {
         resource_type: saved.resource_type,
         resource_name: Str::from(saved.resource_name.as_str()),
@@ -72,11 +61,5 @@ async fn add_acls(client: &Client, access: &Access) -> Result<(), String> {
         operation: saved.operation,
         permission_type: saved.permission_type,
     };
-    let mut all: Vec<Acl> = access.acls.iter().map(acl).collect();
-    // An interrupted restore must not allow what a later ACL denies.
-    all.sort_by_key(|acl| acl.permission_type != protocol::access::Permission::Deny.code());
-    for some in all.chunks(ACLS_PER_REQUEST) {
-        acls::create(client, some).await?;
-    }
-    Ok(())
+    access.acls.iter().map(acl).collect()
 }

@@ -16,10 +16,11 @@ use tiered::backup::{
 };
 use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
+use super::comparison::Expected;
 use super::topics::{self, Restored, Wanted};
 use super::{
-    Destination, URL, access, admission, deliveries, described, documents, groups, is_restored, point,
-    report, source, to_message, users,
+    Destination, URL, access, admission, comparison, deliveries, described, documents, groups, is_restored,
+    point, report, source, to_message, users,
 };
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
@@ -89,6 +90,9 @@ pub(crate) async fn run(
         }
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut required).await;
+        let expected =
+            Expected { state: &backup.state, topics: restored, groups: &offsets, users: &saved_users };
+        comparison::check(&destination, &expected, args.accept_differences, &mut required).await;
         let has_topics = results.iter().all(Result::is_ok);
         admission::finish(&destination, is_closed, (required, has_topics), &mut remarks).await;
     }
@@ -222,6 +226,7 @@ impl Content {
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
             configs,
+            inherited: self.backup.state.topic_defaults.clone(),
             waits_for_objects: false,
         })
     }

@@ -124,6 +124,7 @@ async fn wanted(
         replication_factor: entry.replication_factor,
         configs: entry.configs,
         source,
+        inherited: Default::default(),
         plans: None,
         waits_for_objects: true,
     })

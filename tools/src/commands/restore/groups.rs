@@ -40,20 +40,12 @@ pub(super) async fn restore(
 ) -> usize {
     let client = &destination.client;
     let deadline = is_closed.then(|| destination.wait_limit.deadline(client.host.clock().now()));
-    let (mut topics, mut names) = (Topics::new(), BTreeMap::new());
-    for (topic, result) in wanted.iter().zip(results) {
-        if let Ok(Restored { id: Some(id), receipts, .. }) = result {
-            let name = Str::from(topic.name.as_str());
-            names.insert(*id, name.clone());
-            topics.insert(topic.source.dir.id.to_string(), (name, receipts));
-        }
-    }
+    let ids =
+        wanted.iter().zip(results).filter_map(|(topic, result)| Some((result.as_ref().ok()?.id?, topic)));
+    let names = ids.map(|(id, topic)| (id, Str::from(topic.name.as_str()))).collect_map();
     let mut commits = Vec::new();
-    for (id, group) in groups {
-        let offsets = limited(group, &topics);
-        if !offsets.is_empty() {
-            commits.push(commit_when_empty(client, (id, group.is_share), offsets, &names, deadline));
-        }
+    for (id, is_share, offsets) in self::wanted(groups, (wanted, results)) {
+        commits.push(commit_when_empty(client, (id, is_share), offsets, &names, deadline));
     }
     let committed: Vec<_> = stream::iter(commits).buffered(GROUPS_AT_ONCE).collect().await;
     let count = committed.iter().flatten().count();
@@ -64,6 +56,21 @@ pub(super) async fn restore(
         }
     }
     count
+}
+
+/// The groups with offsets in the restored topics, and whether each is a share group.
+pub(super) fn wanted<'a>(
+    groups: &'a BTreeMap<String, SavedGroup>,
+    (wanted, results): (&[Wanted], &[Result<Restored, String>]),
+) -> Vec<(&'a str, bool, Offsets)> {
+    let mut topics = Topics::new();
+    for (topic, result) in wanted.iter().zip(results) {
+        if let Ok(Restored { receipts, .. }) = result {
+            topics.insert(topic.source.dir.id.to_string(), (Str::from(topic.name.as_str()), receipts));
+        }
+    }
+    let all = groups.iter().map(|(id, group)| (id.as_str(), group.is_share, limited(group, &topics)));
+    all.filter(|(.., offsets)| !offsets.is_empty()).collect()
 }
 
 /// Names the groups that had not read records which the bucket lacks at the start of a partition.

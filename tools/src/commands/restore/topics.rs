@@ -10,6 +10,7 @@ use admin::topics;
 use admin::words::format_bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use host::Mutex;
+use metadata::comparison::risk_of_setting;
 use protocol::{Str, Uuid};
 use tiered::TopicEntry;
 use tiered::backup::{Settings, is_in_bucket, is_tiered};
@@ -20,6 +21,8 @@ use super::{Destination, is_restored, report, to_message};
 use crate::progress::Progress;
 
 pub(super) const RESTORED_FROM: &str = "weir.remote.restored.from";
+/// Kafka's `ConfigSource` of a value in a config file, and of a built-in default.
+const FILE_SOURCES: [i8; 2] = [4, 5];
 const TOPICS_AT_ONCE: usize = 4;
 const PARTITIONS_AT_ONCE: usize = 8;
 
@@ -30,6 +33,8 @@ pub(super) struct Wanted {
     pub(super) partitions: i32,
     pub(super) replication_factor: i16,
     pub(super) configs: Settings,
+    /// The defaults of the former cluster.
+    pub(super) inherited: Settings,
     /// By partition, if a point in time has determined them.
     pub(super) plans: Option<Vec<Plan>>,
     /// The first run leaves a partition with missing objects unfinished, because they may still arrive.
@@ -78,14 +83,20 @@ impl Wanted {
         configs
     }
 
-    /// Returns the id of the new topic.
+    /// Returns the id of the new topic. It gets a former default if that of the config files here would put it at risk.
     async fn create(&self, destination: &Destination, only_validates: bool) -> Result<Uuid, String> {
-        let configs = self.new_configs();
-        let configs: Vec<_> = configs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        let size = (self.partitions, self.replicas_in(destination));
-        Ok(topics::create_or_validate(&destination.client, &self.name, size, &configs, only_validates)
-            .await?
-            .topic_id)
+        let own = self.new_configs();
+        let mut configs: Vec<_> = own.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let (client, size) = (&destination.client, (self.partitions, self.replicas_in(destination)));
+        let effective = topics::create_or_validate(client, &self.name, size, &configs, true).await?.configs;
+        let of_files = effective.iter().flatten().filter(|it| FILE_SOURCES.contains(&it.config_source));
+        for here in of_files {
+            let former = self.inherited.get_key_value(here.name.as_str());
+            let value = here.value.as_deref().unwrap_or_default();
+            let safer = former.filter(|(name, former)| risk_of_setting(name, former, value).is_some());
+            configs.extend(safer.map(|(name, former)| (name.as_str(), former.as_str())));
+        }
+        Ok(topics::create_or_validate(client, &self.name, size, &configs, only_validates).await?.topic_id)
     }
 
     fn named_partitions(&self, count: i32) -> Vec<NamedPartition> {
