@@ -13,7 +13,7 @@ use ::client::consumer::data_batches;
 use ::client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
 use futures_util::FutureExt;
 use metadata::pair::is_saved_topic;
-use protocol::batch::{Batch, BatchError, Record};
+use protocol::batch::{Batch, BatchError, Compression, Record};
 use protocol::{Str, bounds};
 use wire::client::saved::SAVED_HEADER;
 pub use wire::client::saved::{Origin, Status};
@@ -38,6 +38,8 @@ pub struct SavedRecord {
     /// With its original headers.
     pub record: Record,
     pub is_replayed: bool,
+    /// Its producer has chosen it, so its consumers can read it.
+    pub compression: Compression,
 }
 
 /// The saved records of one partition that have the same status.
@@ -69,8 +71,8 @@ struct Scan {
 }
 
 impl Scan {
-    /// The records of the next batch, and its topic.
-    async fn next(&mut self, client: &Client) -> Result<Option<(Str, Vec<Record>)>, AdminError> {
+    /// The topic, the codec and the records of the next batch.
+    async fn next(&mut self, client: &Client) -> Result<Option<(Str, Compression, Vec<Record>)>, AdminError> {
         while let Some(topic) = self.topics.last().cloned() {
             let damaged = |error: BatchError| {
                 AdminError::new(ErrorKind::Corrupt, format!("cannot read topic {topic}: {error}"))
@@ -78,7 +80,8 @@ impl Scan {
             if let Some(batch) = self.batches.next() {
                 batch.check_crc().map_err(damaged)?;
                 let records = batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).and_then(Iterator::collect);
-                return Ok(Some((topic.clone(), records.map_err(damaged)?)));
+                let compression = batch.header.compression().map_err(damaged)?;
+                return Ok(Some((topic.clone(), compression, records.map_err(damaged)?)));
             }
             let offset = match self.offset {
                 Some(offset) => offset,
@@ -115,7 +118,7 @@ impl<'a> Reader<'a> {
         let mut first_pass = scan.clone();
         let mut replayed = RecordSet::default();
         let mut decided = RecordSet::default();
-        while let Some((_, records)) = first_pass.next(client).await? {
+        while let Some((.., records)) = first_pass.next(client).await? {
             records.iter().filter_map(receipt_in).for_each(|(first, end)| replayed.add(&first, end));
             let origins = records.iter().filter_map(|record| Origin::of(record, SAVED_HEADER));
             origins.filter(|it| it.status != Status::Open).for_each(|it| decided.add(&it, it.offset + 1));
@@ -125,11 +128,11 @@ impl<'a> Reader<'a> {
 
     /// Some records, and the topic in which they are saved. None at the end.
     pub async fn next(&mut self) -> Result<Option<(Str, Vec<SavedRecord>)>, AdminError> {
-        let Some((topic, records)) = self.scan.next(self.client).await? else { return Ok(None) };
-        Ok(Some((topic, records.into_iter().filter_map(|record| self.take(record)).collect())))
+        let Some((topic, compression, records)) = self.scan.next(self.client).await? else { return Ok(None) };
+        Ok(Some((topic, records.into_iter().filter_map(|record| self.take(record, compression)).collect())))
     }
 
-    fn take(&mut self, mut record: Record) -> Option<SavedRecord> {
+    fn take(&mut self, mut record: Record, compression: Compression) -> Option<SavedRecord> {
         let origin = Origin::of(&record, SAVED_HEADER)?;
         let seen = self.seen.entry(origin.status).or_default();
         if seen.contains(&origin) || (origin.status == Status::Open && self.decided.contains(&origin)) {
@@ -137,7 +140,7 @@ impl<'a> Reader<'a> {
         }
         seen.add(&origin, origin.offset + 1);
         record.headers.pop();
-        Some(SavedRecord { is_replayed: self.replayed.contains(&origin), origin, record })
+        Some(SavedRecord { is_replayed: self.replayed.contains(&origin), origin, record, compression })
     }
 }
 
@@ -213,24 +216,22 @@ async fn write(
     limits: &BTreeMap<Str, TopicLimits>,
     clock: &host::Clock,
 ) -> Result<u64, AdminError> {
-    let mut receipts: Vec<(&Origin, i64)> = Vec::new();
     let mut new_timestamps = 0;
-    for SavedRecord { origin, record, .. } in records {
-        let limits = &limits[&origin.topic];
-        let changed = limits.with_new_timestamp(record, clock.wall_ms());
-        new_timestamps += u64::from(changed.is_some());
-        let record = changed.as_ref().unwrap_or(record);
-        let new = NewRecord {
-            timestamp_ms: record.timestamp,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &record.headers,
-        };
-        if let Some(batch) = limits.own_batch(record) {
-            producer.send_batch(&origin.topic, origin.partition, batch).await?;
-        } else {
-            producer.send(&origin.topic, origin.partition, new).await?;
+    let place = |saved: &SavedRecord| (saved.origin.topic.clone(), saved.origin.partition);
+    for run in records.chunk_by(|one, next| place(one) == place(next)) {
+        let (topic, partition) = place(&run[0]);
+        let limits = &limits[&topic];
+        let fitted = run.iter().map(|SavedRecord { record, .. }| {
+            let changed = limits.with_new_timestamp(record, clock.wall_ms());
+            new_timestamps += u64::from(changed.is_some());
+            changed.unwrap_or_else(|| record.clone())
+        });
+        for batch in limits.batches(&Vec::from_iter(fitted), run[0].compression) {
+            producer.send_batch(&topic, partition, batch).await?;
         }
+    }
+    let mut receipts: Vec<(&Origin, i64)> = Vec::new();
+    for SavedRecord { origin, .. } in records {
         match receipts.last_mut() {
             Some((first, end)) if *origin == (Origin { offset: *end, ..Origin::clone(first) }) => *end += 1,
             _ => receipts.push((origin, origin.offset + 1)),

@@ -1,6 +1,6 @@
 //! Saves the end of a log in a topic, before a cluster of a pair removes it.
 //!
-//! A saved record keeps its key, value, timestamp and headers, and gets one more header. A save that is repeated writes
+//! A saved record keeps its key, value, timestamp, headers and codec, and gets one more header. A save that is repeated writes
 //! records twice, and readers recognize them by that header.
 
 mod origin;
@@ -10,7 +10,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use protocol::batch::{
-    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, ControlRecord, ControlRecordType, batches,
+    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression, ControlRecord,
+    ControlRecordType, batches,
 };
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -101,7 +102,7 @@ impl Tail {
         while let Some(read) = self.read(log, &mut offset).await? {
             read.iter().for_each(|batch| outcomes.visit(batch));
         }
-        let mut writer = Writer { cluster, topic, batch: None, count: 0 };
+        let mut writer = Writer { cluster, topic, batch: None, compression: Compression::None, count: 0 };
         offset = start;
         while let Some(read) = self.read(log, &mut offset).await? {
             for batch in read {
@@ -155,6 +156,11 @@ impl Tail {
         let leader_epoch = batch.header.leader_epoch.0;
         let mut origin =
             Origin { topic, partition, offset: 0, status, leader_epoch, topic_id: self.topic_id };
+        let compression = batch.header.compression().map_err(|error| self.damaged(&error))?;
+        if std::mem::replace(&mut writer.compression, compression) != compression {
+            writer.flush().await?;
+        }
+        let options = BatchOptions { compression, ..BatchOptions::default() };
         for record in
             batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| self.damaged(&error))?
         {
@@ -165,7 +171,7 @@ impl Tail {
             }
             origin.offset = record.offset.0;
             record.headers.extend((!self.is_saved).then(|| origin.to_header(SAVED_HEADER)));
-            let builder = writer.batch.get_or_insert_with(|| BatchBuilder::new(BatchOptions::default()));
+            let builder = writer.batch.get_or_insert_with(|| BatchBuilder::new(options));
             builder.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
             if builder.size_bytes() >= BATCH_BYTES {
                 writer.flush().await?;
@@ -184,6 +190,7 @@ struct Writer<'a> {
     cluster: &'a Cluster,
     topic: &'a Str,
     batch: Option<BatchBuilder>,
+    compression: Compression,
     count: u64,
 }
 

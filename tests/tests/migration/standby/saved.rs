@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use protocol::batch::Compression;
 use serde_json::json;
 use tests::process::runtimes;
 
@@ -50,9 +51,13 @@ fn a_replay_fits_records_into_the_size_and_timestamp_limits_of_their_topics() {
     for (topic, value) in &records {
         west.await_text(&format!("consume {topic} -f earliest -e"), value, true);
     }
-    let log = std::fs::read(west.node.data().join("recent-0/00000000000000000000.log")).unwrap();
-    let mut batches = protocol::batch::batches(log.into()).map(Result::unwrap);
-    assert!(batches.all(|batch| batch.to_bytes()[22] & 7 == 0), "the producers used no codec");
+    for (topic, codec) in [("recent", Compression::None), ("small", Compression::Zstd)] {
+        let log =
+            std::fs::read(west.node.data().join(format!("{topic}-0/00000000000000000000.log"))).unwrap();
+        let headers = protocol::batch::batches(log.into()).map(|batch| batch.unwrap().header);
+        let mut of_records = headers.filter(|header| !header.is_control());
+        assert!(of_records.all(|header| header.compression().unwrap() == codec), "{topic}");
+    }
     west.await_text("consume recent -f earliest -e --format %v=%h{weir.timestamp},", "old=1234,new=", true);
 }
 

@@ -141,7 +141,7 @@ async fn list_records(client: &Client, args: &MirrorReplayArgs) -> Result<Output
     Ok(output)
 }
 
-fn row(SavedRecord { origin, record, is_replayed }: &SavedRecord) -> Vec<Value> {
+fn row(SavedRecord { origin, record, is_replayed, .. }: &SavedRecord) -> Vec<Value> {
     let Origin { topic, partition, offset, status, .. } = origin;
     let text =
         |field: Option<&[u8]>| Value::from(field.map(|bytes| String::from_utf8_lossy(bytes).into_owned()));

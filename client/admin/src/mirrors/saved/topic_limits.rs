@@ -9,11 +9,11 @@ use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{Entity, EntityKind, describe_configs};
 
-/// With their levels. Every client reads the first two. A record that needs the last one had it before.
+/// For a record that is too large with its own codec, with their levels. Every client reads the first two. A record that needs the last one had it before.
 const CODECS: [(Compression, Option<i32>); 3] =
     [(Compression::None, None), (Compression::Gzip, Some(9)), (Compression::Zstd, Some(19))];
-/// The two lengths of a header take at most this space.
-const HEADER_OVERHEAD_BYTES: usize = 10;
+/// The lengths of a key and its value take at most this space.
+const LENGTHS_BYTES: usize = 10;
 
 pub(super) struct TopicLimits {
     batch_bytes_max: usize,
@@ -59,20 +59,35 @@ impl TopicLimits {
         Some(new)
     }
 
-    /// A batch of only this record, if the producer's batch could be too large. None also if no codec makes it fit.
-    pub(super) fn own_batch(&self, record: &Record) -> Option<Batch> {
-        let size = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
-        let headers: usize =
-            record.headers.iter().map(|it| HEADER_OVERHEAD_BYTES + it.key.len() + size(&it.value)).sum();
-        if (size(&record.key) + size(&record.value) + headers).max(BATCH_BYTES) <= self.batch_bytes_max / 2 {
-            return None;
-        }
-        let mut batches = CODECS.into_iter().map(|(compression, compression_level)| {
-            let mut builder =
-                BatchBuilder::new(BatchOptions { compression, compression_level, ..BatchOptions::default() });
-            builder.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
-            builder.finish()
+    /// The topic refuses a batch for which no codec is enough.
+    pub(super) fn batches(&self, records: &[Record], compression: Compression) -> Vec<Batch> {
+        let (mut filled, bytes_max) =
+            (records.first().map_or(0, size_bytes), BATCH_BYTES.min(self.batch_bytes_max / 2));
+        let runs = records.chunk_by(|_, next| {
+            let fits = filled + size_bytes(next) <= bytes_max;
+            filled = size_bytes(next) + if fits { filled } else { 0 };
+            fits
         });
-        batches.find(|batch| batch.size_bytes() <= self.batch_bytes_max)
+        let batch_of = |run: &[Record]| {
+            let codecs = [(compression, None)].into_iter().chain(CODECS);
+            let fitting = codecs.map(|it| build(run, it)).find(|it| it.size_bytes() <= self.batch_bytes_max);
+            fitting.unwrap_or_else(|| build(run, (compression, None)))
+        };
+        runs.map(batch_of).collect()
     }
+}
+
+fn size_bytes(record: &Record) -> usize {
+    let size = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|it| LENGTHS_BYTES + it.key.len() + size(&it.value));
+    2 * LENGTHS_BYTES + size(&record.key) + size(&record.value) + headers.sum::<usize>()
+}
+
+fn build(records: &[Record], (compression, compression_level): (Compression, Option<i32>)) -> Batch {
+    let mut builder =
+        BatchBuilder::new(BatchOptions { compression, compression_level, ..BatchOptions::default() });
+    for record in records {
+        builder.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+    }
+    builder.finish()
 }
