@@ -40,6 +40,9 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         (form::Field::new(&visit, "lost", "The source is lost")
             .hint("Skips the checks. Records that were not copied yet are lost.")
             .checkbox())
+        (form::Field::new(&visit, "accept", "Accept differences")
+            .hint("Like --accept-differences: continues even if a difference puts records, durability or access at risk.")
+            .checkbox())
         (form::confirmation(name))
         (form::danger("Cut over"))
     };
@@ -59,6 +62,7 @@ pub(super) async fn start(visit: Visit) -> Outcome {
         name: name.to_owned(),
         source: visit.param("lost").is_empty().then(|| source(&visit, name)).transpose()?,
         topics: visit.parsed("topic")?.into_iter().collect(),
+        accepts_differences: !visit.param("accept").is_empty(),
         ..Options::default()
     };
     jobs::start(&visit, &subject(name), "The cut-over".to_owned(), |visit| async move {
