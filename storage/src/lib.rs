@@ -45,7 +45,7 @@ pub use log::{
     RemotePart, Retention, Slice, first_record,
 };
 pub use log_dirs::{
-    COPY_FROM_KAFKA, CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary,
+    COPY_FROM_KAFKA, CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary, Purge,
 };
 pub use meta_properties::MetaProperties;
 pub use move_mark::MoveMark;

@@ -28,6 +28,7 @@ mod moved_batches;
 mod open;
 mod patch;
 mod placeholders;
+mod purge;
 mod read;
 mod records;
 mod recover;
@@ -49,7 +50,8 @@ use protocol::Uuid;
 use protocol::ids::Offset;
 
 use crate::append_times::{AppendMark, AppendTime, AppendTimes};
-use crate::deletion::{Authority, segments};
+use crate::deletion::Authority;
+use crate::deletion::segments::{self, Fate};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
@@ -164,6 +166,7 @@ pub struct Log {
     /// Renamed files of deleted segments that the owner has not yet collected for removal.
     deleted: Vec<PathBuf>,
     append_times: AppendTimes,
+    purge_grace: Duration,
 }
 
 /// The number of recent batches whose position is cached.
@@ -475,6 +478,7 @@ impl Log {
             return Ok(());
         }
         assert!(start.0 <= self.log_end_offset, "the log start is within the log");
+        let fate = self.fate_below(fs, start.0, authority);
         self.note_deleted_gaps(fs, start.0);
         self.guarded(|log| {
             log.landmarks.set(fs, &log.dir, Landmark::LogStart, start.0)?;
@@ -487,7 +491,7 @@ impl Log {
             log.leader_epochs.truncate_from_start(start.0);
             log.append_times.advance_start(start);
             log.producers.advance_high_watermark(start.0);
-            log.delete_segments_below(fs, start.0, authority)
+            log.remove_segments_below(fs, start.0, &fate)
         })
     }
 
@@ -513,12 +517,19 @@ impl Log {
     }
 
     fn delete_segments_below(&mut self, fs: &Fs, start: i64, authority: Authority) -> io::Result<()> {
+        self.remove_segments_below(fs, start, &Fate::Deleted(authority))
+    }
+
+    fn remove_segments_below(&mut self, fs: &Fs, start: i64, fate: &Fate) -> io::Result<()> {
         let keep_from = self.segment_of(start);
         if keep_from == 0 {
             return Ok(());
         }
         let base_offset = self.segments[keep_from].base_offset;
-        let landmark = if authority == Authority::Bucket { Landmark::LocalStart } else { Landmark::LogStart };
+        let landmark = match fate {
+            Fate::Deleted(Authority::Bucket) => Landmark::LocalStart,
+            _ => Landmark::LogStart,
+        };
         self.landmarks.raise(fs, &self.dir, landmark, base_offset)?;
         // Only this snapshot has the producer state of the deleted segments. Older snapshots become unusable.
         if let Some(snapshot) = producer_snapshot::file(fs, &self.dir, base_offset)? {
@@ -537,7 +548,10 @@ impl Log {
             &self.segments[0].time_index.path(),
         );
         let removed = self.segments.drain(..keep_from).collect();
-        self.deleted.extend(segments::mark_deleted(fs, &self.dir, removed, authority)?);
+        match fate {
+            Fate::Deleted(why) => self.deleted.extend(segments::mark_deleted(fs, &self.dir, removed, *why)?),
+            Fate::SetAside(_) => segments::remove(fs, &self.dir, removed, fate)?,
+        }
         self.store_txn_index_count(fs);
         self.names_changed += 1;
         Ok(())

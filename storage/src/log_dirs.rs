@@ -32,6 +32,7 @@ use host::{Fs, LockGuard, Mutex};
 use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
 
+pub use self::strays::Purge;
 pub use self::summary::LogSummary;
 use crate::clean_shutdown::CleanShutdown;
 use crate::deletion::Authority;

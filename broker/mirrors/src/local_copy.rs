@@ -229,7 +229,13 @@ pub(super) async fn follow_log_start(
     start: Offset,
 ) -> Result<(), MirrorError> {
     change(partition, leader_epoch, move |fs, copy| match start <= copy.log().log_end_offset() {
-        true => copy.change(|log| log.advance_log_start(fs, start, Authority::LogStart)),
+        true => {
+            let grace = copy.status.settings.purge_grace;
+            copy.change(|log| {
+                log.set_purge_grace(grace);
+                log.advance_log_start(fs, start, Authority::LogStart)
+            })
+        }
         // The log was truncated in the meantime.
         false => Ok(()),
     })

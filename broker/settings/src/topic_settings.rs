@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::TimeBounds;
-use metadata::Image;
 use metadata::config_layers::{ConfigLayers, TopicConfigs};
 use metadata::configs::ResourceType;
 use metadata::pair::Phase;
 use metadata::zones::{VIA, Via};
+use metadata::{Image, Mirror, steering};
 use protocol::batch::{AppendRules, Compression, TimestampType};
 use protocol::config::{Configs, Value};
 use protocol::{InternalTopic, bounds};
@@ -54,6 +54,8 @@ pub struct TopicSettings {
     pub min_insync_replicas: usize,
     /// `weir.replication.via`
     pub via: Via,
+    /// The topic has the mode `auto`, and the size of its batches decides `via`.
+    pub follows_savings: bool,
     /// `unclean.leader.election.enable`
     pub allows_unclean_election: bool,
     /// `weir.flush.on.acknowledge`: records are flushed before they are acknowledged.
@@ -69,6 +71,8 @@ pub struct TopicSettings {
     pub writes: WritePolicy,
     /// `file.delete.delay.ms`
     pub file_delete_delay: Duration,
+    /// How long purged records stay on the disk. It is zero except in the copies of a standby.
+    pub purge_grace: Duration,
     /// None if the topic does not validate schemas.
     pub validation: Option<Arc<Validation>>,
     pub log: LogConfig,
@@ -76,7 +80,8 @@ pub struct TopicSettings {
 
 impl TopicSettings {
     /// The resources that have the name of a topic, and from which its settings are derived.
-    pub const RESOURCE_TYPES: [ResourceType; 2] = [ResourceType::STREAM, ResourceType::TOPIC];
+    pub const RESOURCE_TYPES: [ResourceType; 3] =
+        [ResourceType::STREAM, ResourceType::TOPIC, ResourceType::STEERING];
 
     /// Whether the write policies of all topics may have changed.
     pub fn are_all_outdated(before: &Image, image: &Image) -> bool {
@@ -187,6 +192,7 @@ impl<'a> TopicLookup<'a> {
             _ => TimestampType::CreateTime,
         };
         let backup = self.backup();
+        let via_of_file = Via::parse(&self.server.string(VIA));
         TopicSettings {
             batch_bytes_max: self.size("max.message.bytes") as usize,
             decompressed_record_bytes_max: self.size("max.decompressed.message.bytes") as usize,
@@ -211,7 +217,9 @@ impl<'a> TopicLookup<'a> {
             compression,
             compression_level: level.map(|name| self.long(name) as i32),
             min_insync_replicas: self.size("min.insync.replicas").max(1) as usize,
-            via: Via::of(self.image, topic, Via::parse(&self.server.string(VIA))),
+            via: Via::of(self.image, topic, via_of_file),
+            follows_savings: Via::configured(self.image, topic, via_of_file) == Via::Auto
+                && steering::follows_savings(self.image, topic),
             allows_unclean_election: self.is_on("unclean.leader.election.enable"),
             flush_on_acknowledge: self.is_on("weir.flush.on.acknowledge"),
             checks_fetched_crcs: self.is_on("weir.fetch.check.crcs"),
@@ -220,6 +228,7 @@ impl<'a> TopicLookup<'a> {
             balancer_throttled: self.moved_here(topic),
             writes: WritePolicy::of(self.image, self.server, topic, &self.topic),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
+            purge_grace: Mirror::purge_grace(self.image, topic).unwrap_or_default(),
             validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
             log: self.log(),
         }

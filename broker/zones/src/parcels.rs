@@ -14,6 +14,7 @@ mod policy;
 mod queues;
 mod routing;
 mod run_order;
+mod savings;
 mod sweep;
 mod transfer;
 
@@ -26,11 +27,11 @@ use bucket::Bucket;
 use bytes::Bytes;
 use host::{Instant, Mutex};
 use metrics::parcels::ParcelMetrics;
-use protocol::ErrorCode;
 use protocol::batch::Batch;
 use protocol::ids::PartitionId;
 use protocol::messages::envelope_request::CarriedBatch;
 use protocol::messages::envelope_response::AppendResult;
+use protocol::{ErrorCode, Uuid};
 use replica::replication::local_logs::LocalLogs;
 use replica::replication::peers::Peers;
 use settings::parcels::ParcelSettings;
@@ -47,6 +48,7 @@ use self::queues::{ConnectionKey, QueueKey, Queued, Queues, connection_key};
 pub use self::queues::{after_failure, fails_later_batches, failure};
 pub use self::routing::Transport;
 use self::run_order::RunOrder;
+use self::savings::Savings;
 use self::transfer::Health;
 
 /// A waiting request holds its share of the memory for frames, which other requests need.
@@ -70,6 +72,7 @@ pub struct Parcels {
     to_leaders: Peers,
     pub run_order: RunOrder,
     state: Mutex<EntryState>,
+    savings: Mutex<BTreeMap<Uuid, Savings>>,
     changed: Notify,
     was_used: AtomicBool,
 }
@@ -158,6 +161,7 @@ impl Parcels {
                 obsolete: VecDeque::new(),
                 is_stopping: false,
             }),
+            savings: Mutex::default(),
             changed: Notify::new(),
             was_used: AtomicBool::new(false),
         })

@@ -29,6 +29,10 @@ pub fn alter_partition(
     for topic_data in &request.topics {
         let topic = context.image.topics.by_id(topic_data.topic_id);
         records.extend(topic.filter(|_| topic_data.ends_steering).and_then(|it| steering::end(context, it)));
+        let measured = topic.filter(|_| topic_data.steering_saves != 0);
+        records.extend(
+            measured.and_then(|it| steering::note_savings(context, it, topic_data.steering_saves > 0)),
+        );
         let mut partitions = Vec::new();
         for data in &topic_data.partitions {
             let refused = |code: ErrorCode| response::PartitionData {

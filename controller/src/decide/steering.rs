@@ -29,6 +29,7 @@ pub fn epochs_for_entries(context: &Context<'_>, records: &[Record]) -> Vec<Reco
     let may_matter = |record: &Record| match record {
         Record::Config(config) => match config.name.as_str() {
             zones::VIA => true,
+            steering::SAVES => is_used,
             zones::SUBNETS | zones::LISTENERS | steering::ENABLE | metadata::mirrors::TOPIC_MIRROR => is_used,
             _ => false,
         },
@@ -77,5 +78,14 @@ pub(super) fn end(context: &Context<'_>, topic: &Topic) -> Option<Record> {
             value: Some(Str::from_static("false")),
             ..Default::default()
         })
+    })
+}
+
+/// The record that notes whether steering saves bytes, unless the metadata says so already.
+pub(super) fn note_savings(context: &Context<'_>, topic: &Topic, saves: bool) -> Option<Record> {
+    let (image, name) = (context.image, &topic.name);
+    let value = saves.then(|| Str::from_static("true"));
+    (steering::follows_savings(image, name) && steering::saves(image, name) != saves).then(|| {
+        super::configs::record(&steering::savings_of(name), &Str::from_static(steering::SAVES), value)
     })
 }

@@ -44,6 +44,8 @@ impl ResourceType {
     pub const BALANCER: ResourceType = ResourceType(109);
     /// The `deletions` of topics. Clients cannot read or change these resources.
     pub const DELETED_TOPICS: ResourceType = ResourceType(110);
+    /// The topics whose `steering` saves bytes. Clients cannot read or change these resources.
+    pub const STEERING: ResourceType = ResourceType(111);
 }
 
 /// A resource that has configs.

@@ -245,8 +245,8 @@ impl Delta {
             self.changes.removed_topics.insert(id);
         }
         let name = &topic.name;
-        let notes = crate::balancer::notes_of(name);
-        for configs in [ConfigResource::topic(name), DocumentKind::Stream.resource(name), notes] {
+        let (notes, savings) = (crate::balancer::notes_of(name), crate::steering::savings_of(name));
+        for configs in [ConfigResource::topic(name), DocumentKind::Stream.resource(name), notes, savings] {
             if Arc::make_mut(&mut self.image.configs).remove(&configs) {
                 self.changes.configs.insert(configs);
             }

@@ -17,6 +17,7 @@ use crate::{Image, ResourceType};
 
 /// The config of a topic that names its mirror.
 pub const TOPIC_MIRROR: &str = "weir.mirror";
+const GRACE_MS: &str = "deleted.topics.grace.ms";
 /// The config that is set on a mirrored topic when its cut-over begins.
 pub const TOPIC_END: &str = "weir.mirror.end";
 /// The value of `TOPIC_END` that stops a copy without its source.
@@ -129,7 +130,7 @@ impl Mirror {
             forwards_produce: configs.bool("forward.produce"),
             is_paused: configs.bool("paused"),
             partner_wait: u64::try_from(configs.long("partner.wait.ms")).ok().map(Duration::from_millis),
-            deleted_topics_grace_ms: configs.long("deleted.topics.grace.ms"),
+            deleted_topics_grace_ms: configs.long(GRACE_MS),
             syncs_configs: configs.bool("sync.topic.configs"),
             has_defaults_of_source: configs.string(TOPIC_DEFAULTS) == "source",
             syncs_groups: configs.bool("sync.group.offsets"),
@@ -165,6 +166,17 @@ impl Mirror {
     pub fn of_topic<'a>(image: &'a Image, topic: &str) -> Option<&'a Str> {
         let mirror = image.configs.value(&ConfigResource::topic(topic), TOPIC_MIRROR);
         mirror.filter(|name| !name.is_empty())
+    }
+
+    /// How long a standby keeps the records that its primary has purged from a topic. None for all other topics.
+    pub fn purge_grace(image: &Image, topic: &str) -> Option<std::time::Duration> {
+        let pair = image.configs.pair().filter(|_| image.features.has_weir_formats_4())?;
+        Mirror::of_topic(image, topic).filter(|name| **name == *pair.mirror)?;
+        let text = match image.configs.value(&ConfigResource::mirror(&pair.mirror), GRACE_MS) {
+            Some(text) => text.to_string(),
+            None => config::mirror().get(GRACE_MS)?.default_value()?.to_string(),
+        };
+        text.trim().parse().ok().map(std::time::Duration::from_millis)
     }
 }
 

@@ -6,10 +6,27 @@
 use std::collections::BTreeSet;
 
 use crate::zones::Via;
-use crate::{ConfigResource, Image, Mirror, Partition};
+use crate::{ConfigResource, Image, Mirror, Partition, ResourceType};
 
-/// The topic setting that ends steering when it is false.
+/// The topic setting that ends steering when it is false, and demands it when it is true.
 pub const ENABLE: &str = "weir.replication.steering.enable";
+/// The only value of the resource `savings_of`.
+pub const SAVES: &str = "saves";
+
+/// It exists while the brokers find that steering saves bytes.
+pub fn savings_of(topic: &str) -> ConfigResource {
+    ConfigResource { kind: ResourceType::STEERING, name: topic.into() }
+}
+
+/// Whether the size of its batches decides if a topic in the mode `auto` leaves the network.
+pub fn follows_savings(image: &Image, topic: &str) -> bool {
+    image.features.has_weir_formats_4()
+        && image.configs.value(&ConfigResource::topic(topic), ENABLE).is_none()
+}
+
+pub fn saves(image: &Image, topic: &str) -> bool {
+    image.configs.values(&savings_of(topic)).is_some()
+}
 
 /// False if no topic is steered. `of_file` is `weir.replication.via` in the node's properties.
 pub fn is_used(image: &Image, of_file: Via) -> bool {

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use protocol::{InternalTopic, Str};
 
 use crate::acls::HostPattern;
-use crate::{ConfigResource, Image};
+use crate::{ConfigResource, Image, steering};
 
 pub const VIA: &str = "weir.replication.via";
 pub const SUBNETS: &str = "weir.zone.subnets";
@@ -59,8 +59,18 @@ impl Via {
         }
     }
 
-    /// The effective value for a topic. `of_file` is the value in the node's properties.
+    /// The effective value for a topic. `auto` is `network` while the batches are too small to save anything.
     pub fn of(image: &Image, topic: &str, of_file: Via) -> Via {
+        match Via::configured(image, topic, of_file) {
+            Via::Auto if steering::follows_savings(image, topic) && !steering::saves(image, topic) => {
+                Via::Network
+            }
+            via => via,
+        }
+    }
+
+    /// `of_file` is the value in the node's properties.
+    pub fn configured(image: &Image, topic: &str, of_file: Via) -> Via {
         let is_unused = of_file == Via::Network && !image.configs.has_via();
         if is_unused || !image.features.has_weir_formats_3() || InternalTopic::of(topic).is_some() {
             return Via::Network;

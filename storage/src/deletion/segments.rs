@@ -26,17 +26,7 @@ pub(crate) enum Fate {
 impl Fate {
     /// Creates the directory for the `offsets` of the log in `dir`.
     pub(crate) fn set_aside(fs: &Fs, dir: &Path, offsets: Range<i64>) -> io::Result<Fate> {
-        let unique = (offsets.start as u128) << 64 | (offsets.end as u128) << 8;
-        let name = |number: usize| stray_dir_beside(dir, Uuid(unique | number as u128));
-        let to = (0..NAMES_MAX * NAMES_MAX).map(name).find(|name| !fs.exists(name));
-        let to = to.ok_or_else(|| io::Error::other("found no unused name to set records aside"))?;
-        fs.create_dir_all(&to)?;
-        if let Some(topic_id) = partition_metadata::read(fs, dir)? {
-            partition_metadata::write(fs, &to, topic_id)?;
-            partition_metadata::sync(fs, &to)?;
-        }
-        fs.sync_dir(&to)?;
-        fs.sync_dir(to.parent().unwrap_or(dir))?;
+        let to = create_stray(fs, dir, offsets.clone())?;
         tracing::error!(
             log = %dir.display(),
             first_offset = offsets.start,
@@ -45,6 +35,22 @@ impl Fate {
         );
         Ok(Fate::SetAside(to))
     }
+}
+
+/// Creates an empty stray log beside the log in `dir`.
+pub(crate) fn create_stray(fs: &Fs, dir: &Path, offsets: Range<i64>) -> io::Result<PathBuf> {
+    let unique = (offsets.start as u128) << 64 | (offsets.end as u128) << 8;
+    let name = |number: usize| stray_dir_beside(dir, Uuid(unique | number as u128));
+    let to = (0..NAMES_MAX * NAMES_MAX).map(name).find(|name| !fs.exists(name));
+    let to = to.ok_or_else(|| io::Error::other("found no unused name to set records aside"))?;
+    fs.create_dir_all(&to)?;
+    if let Some(topic_id) = partition_metadata::read(fs, dir)? {
+        partition_metadata::write(fs, &to, topic_id)?;
+        partition_metadata::sync(fs, &to)?;
+    }
+    fs.sync_dir(&to)?;
+    fs.sync_dir(to.parent().unwrap_or(dir))?;
+    Ok(to)
 }
 
 /// Removes segments in the given order.

@@ -182,6 +182,7 @@ impl Log {
             recovered_bytes: checked_bytes,
             deleted,
             append_times,
+            purge_grace: std::time::Duration::ZERO,
         };
         log.bring_up_to_date(fs, files, is_clean, from)?;
         Ok(log)

@@ -2,8 +2,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use host::Fs;
+use host::{Fs, OpenMode};
 use protocol::Uuid;
 
 use super::summary::{self, LogSummary, TIERED_MARK};
@@ -20,6 +21,29 @@ pub struct StoredLog {
     pub topic: String,
     pub partition: i32,
     pub is_stray: bool,
+}
+
+/// The file in a stray log that has purged records. It contains the grace period in milliseconds.
+const PURGE_MARK: &str = "purged";
+
+/// When the records of a stray log were purged, and how long they stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Purge {
+    pub time_ms: i64,
+    pub grace_ms: i64,
+}
+
+impl Purge {
+    pub(crate) fn mark(fs: &Fs, stray: &Path, grace: Duration) -> io::Result<()> {
+        fs.atomic_write(&stray.join(PURGE_MARK), grace.as_millis().to_string().as_bytes())
+    }
+
+    /// None for every other stray log.
+    pub fn of(fs: &Fs, stray: &Path) -> Option<Purge> {
+        let mark = fs.open(&stray.join(PURGE_MARK), OpenMode::Read).ok()?;
+        let grace_ms = String::from_utf8(mark.read_to_end().ok()?).ok()?.parse().ok()?;
+        Some(Purge { time_ms: mark.modified_ms().ok()?, grace_ms })
+    }
 }
 
 fn stored(name: String) -> Option<StoredLog> {
@@ -97,9 +121,10 @@ impl LogDir {
         }
         let found = partition_metadata::read(fs, stray)?;
         let is_same = found.is_none_or(|found| found == topic_id || found_is_damaged(found, topic_id));
-        if !is_same && fs.exists(&stray.join(TIERED_MARK)) {
-            // The objects in the bucket belong to the former topic id.
-            fs.remove_file(&stray.join(TIERED_MARK))?;
+        // The objects in the bucket belong to the former topic id.
+        let marks = [PURGE_MARK].into_iter().chain((!is_same).then_some(TIERED_MARK));
+        for mark in marks.map(|name| stray.join(name)).filter(|mark| fs.exists(mark)) {
+            fs.remove_file(&mark)?;
         }
         partition_metadata::replace(fs, stray, topic_id)?;
         fs.rename(stray, &to)?;

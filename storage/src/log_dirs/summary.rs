@@ -28,6 +28,8 @@ pub struct LogSummary {
     /// When the last segment with records was written, or -1.
     pub modified_ms: i64,
     pub is_tiered: bool,
+    /// It is a stray log that expires by itself.
+    pub is_purged: bool,
 }
 
 /// The base offset and size of each segment, in order.
@@ -58,6 +60,7 @@ impl LogSummary {
             last_batch_epoch: -1,
             modified_ms: -1,
             is_tiered: fs.exists(&dir.join(TIERED_MARK)),
+            is_purged: super::Purge::of(fs, dir).is_some(),
         };
         if let Some(&(base, size)) = segments.iter().rfind(|(_, size)| *size > 0) {
             let path = dir.join(format!("{base:020}.log"));

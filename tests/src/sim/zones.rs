@@ -27,7 +27,7 @@ const SETTINGS: &[(&str, &str)] = &[
     (VIA, "bucket"),
     ("weir.replication.bucket.window.ms", "5"),
     ("weir.replication.bucket.timeout.ms", "100"),
-    ("weir.replication.bucket.break.even.bytes", "100"),
+    ("weir.replication.bucket.break.even.bytes", "50"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

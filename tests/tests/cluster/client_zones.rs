@@ -38,7 +38,8 @@ fn hints_listeners_and_subnets_steer_a_client_in_this_order() {
     let cli = Cli(nodes[2].bootstrap());
     for via in ["network", "auto"] {
         cli.run(&format!(
-            "topic create {via} -p 3 --replication-factor 3 --config weir.replication.via={via}"
+            "topic create {via} -p 3 --replication-factor 3 --config weir.replication.via={via} \
+             --config weir.replication.steering.enable=true"
         ))
         .out();
     }

@@ -234,7 +234,7 @@ fn metadata_and_errors_name_the_entry_while_it_is_in_sync() {
     let case = Case::start("network");
     assert_eq!(case.leader(&case.client, 0), (LEADER, 0));
     assert_eq!(case.fetch_error(ENTRY, 4, 0), ErrorCode::NotLeaderOrFollower);
-    case.configure((OF_TOPIC, "t"), (VIA, "auto"));
+    case.configure((OF_TOPIC, "t"), (VIA, "bucket"));
     assert_eq!(case.leader(&case.client, 0), (ENTRY, 1));
     assert_eq!(case.fetch_error(ENTRY, 4, 0), ErrorCode::None);
     let hint = case.fetch(LEADER, 17, FetchPartition { current_leader_epoch: 0, ..from(0) }).current_leader;

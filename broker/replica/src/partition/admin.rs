@@ -147,6 +147,7 @@ impl Partition {
         let cleaned = self.run_slow(move |fs| {
             let mut log = partition.log();
             let is_idle = partition.is_idle(&log);
+            log.set_purge_grace(settings.purge_grace);
             let deleted = match settings.retention {
                 Some(retention) => log.delete_unless_held(fs, retention, hold, now_ms)?,
                 None => 0,
@@ -189,6 +190,8 @@ impl Partition {
             }
             before => Offset(before),
         };
+        // A grace period remains from the time when the topic was a copy.
+        log.set_purge_grace(std::time::Duration::ZERO);
         log.advance_log_start(fs, start, Authority::DeleteRecords)?;
         self.state().observe(&mut log);
         self.request_tiering();

@@ -201,6 +201,7 @@ impl Partition {
                 log.set_high_watermark(high_watermark);
             }
             if log_start > log.log_start_offset() && log_start <= log.log_end_offset() {
+                log.set_purge_grace(settings.purge_grace);
                 log.advance_log_start(fs, log_start, Authority::LogStart)?;
             }
         }

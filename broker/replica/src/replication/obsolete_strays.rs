@@ -2,7 +2,7 @@
 //!
 //! The start sets such a log aside, because restored metadata would lack the replica too.
 //!
-//! **Invariant:** a log is deleted only if the metadata lists its topic as deleted, or if all replicas of its partition are in
+//! **Invariant:** a log is deleted only if its records were purged, if the metadata lists its topic as deleted, or if all replicas of its partition are in
 //! sync and their history contains its last batch.
 
 use std::sync::Arc;
@@ -42,6 +42,9 @@ async fn settle(logs: &LocalLogs, peers: &Peers, dir: &Arc<Dir>, log: &Unassigne
     let path = log.path.clone();
     let read = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &path));
     let Ok(summary) = dir.unless_stalled(read).await?.ok()? else { return Some(()) };
+    if summary.is_purged {
+        return delete(logs, dir, log, "its records were purged").await;
+    }
     let image = logs.metadata.current();
     let Some(topic_id) = summary.topic_id else { return Some(()) };
     if image.configs.value(&ConfigResource::deleted_topics(), &topic_id.to_string()).is_some() {

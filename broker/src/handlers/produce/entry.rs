@@ -6,6 +6,7 @@ use std::time::Duration;
 use metadata::zones::Via;
 use protocol::batch::Batch;
 use protocol::ids::Offset;
+use protocol::messages::AlterPartitionRequest;
 use protocol::messages::envelope_request::CarriedBatch;
 use protocol::messages::envelope_response::AppendResult;
 use protocol::messages::produce_request::PartitionProduceData;
@@ -57,6 +58,9 @@ impl Produce<'_> {
     #[inline]
     pub(super) fn transport(&self, target: &Target, request: &AppendRequest) -> Option<Transport> {
         let AppendRequest { batch, settings, .. } = request;
+        if settings.follows_savings {
+            self.follow_savings(&target.partition, batch);
+        }
         match target.verifier {
             VerifiedBy::ThisRequest => None,
             VerifiedBy::None if self.is_ordinary(settings) && !self.is_left_behind(target, batch) => None,
@@ -91,6 +95,18 @@ impl Produce<'_> {
             || parcels.has_queue(self.cx, id)
             || self.is_left_behind(target, batch))
         .then_some(Transport::Direct)
+    }
+
+    /// After a failure, a later batch repeats the request.
+    fn follow_savings(&self, partition: &Partition, batch: &Batch) {
+        let Some(change) = self.broker.parcels.steering_change(self.image, partition.id, batch) else {
+            return;
+        };
+        let link = Arc::clone(&self.broker.link);
+        let (broker_id, broker_epoch) = link.registration();
+        let request =
+            AlterPartitionRequest { broker_id, broker_epoch, topics: vec![change], ..Default::default() };
+        drop(self.broker.host.spawn("steering change", async move { drop(link.call_once(&request).await) }));
     }
 
     pub(super) async fn enqueue(

@@ -3,16 +3,18 @@
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use metadata::Image;
 use metadata::zones::Via;
+use metadata::{Image, steering};
 use protocol::batch::Batch;
 use protocol::ids::PartitionId;
+use protocol::messages::alter_partition_request::TopicData;
 use settings::parcels::ParcelSettings;
 use settings::topic_settings::TopicSettings;
 use wire::Context;
 
 use super::policy::{Arrival, Policy};
 use super::queues::connection_key;
+use super::savings::{Savings, gain_bytes};
 use super::{EntryState, Parcels};
 
 /// The part of a request's time-out that must remain for the append and the commit.
@@ -52,6 +54,25 @@ impl Parcels {
             state.settings_offset = image.end_offset;
         }
         state
+    }
+
+    /// Counts a batch of a topic in the mode `auto`. Returns a change of its steering that the controller should make.
+    pub fn steering_change(&self, image: &Image, id: PartitionId, batch: &Batch) -> Option<TopicData> {
+        let topic = image.topics.by_id(id.topic_id)?;
+        let (now, is_steered) = (self.logs.host.clock().now(), steering::saves(image, &topic.name));
+        let break_even_bytes = self.state_at(image).settings.break_even_bytes;
+        let mut all = self.savings.lock();
+        if all.len() > 2 * image.topics.len() {
+            all.retain(|id, _| image.topics.by_id(*id).is_some());
+        }
+        let savings = all.entry(topic.id).or_insert_with(|| Savings::new(now, is_steered));
+        savings.observe(now, is_steered, gain_bytes(batch.size_bytes(), break_even_bytes)).then(|| {
+            TopicData {
+                topic_id: topic.id,
+                steering_saves: if is_steered { -1 } else { 1 },
+                ..Default::default()
+            }
+        })
     }
 
     /// Routes a batch, which may wait for at most `timeout`.

@@ -36,12 +36,13 @@ pub fn check_shared_objects(image: &Image, records: &[Record]) -> Result<(), Ref
     ))
 }
 
-/// A new topic that names a kept one as its source is created for the records of that topic.
+/// A new topic that names a kept one or a copy as its source is created for the deleted or purged records of that topic.
 fn recovered_topic(image: &Image, record: &Record) -> Option<Key> {
     let Record::Config(config) = record else { return None };
     let source = config.value.as_ref().filter(|_| config.name == *TOPIC_SOURCE_ID)?.parse().ok()?;
     let is_new = image.topics.id(&config.resource_name).is_none();
-    (is_new && deletions::is_kept(image, source)).then(|| Key::new(Kind::Topic, &config.resource_name))
+    let is_known = deletions::is_kept(image, source) || image.topics.by_id(source).is_some();
+    (is_new && is_known).then(|| Key::new(Kind::Topic, &config.resource_name))
 }
 
 fn is_local(image: &Image, phase: Phase, key: &Key) -> bool {

@@ -125,6 +125,7 @@ fn report(world: &mut World, topic: &str) -> Vec<Record> {
         broker_id: leader,
         broker_epoch: world.broker(leader).epoch,
         topics: vec![protocol::messages::alter_partition_request::TopicData {
+            steering_saves: 0,
             ends_steering: false,
             topic_id: world.image.topics.id(topic).unwrap(),
             partitions: vec![data],

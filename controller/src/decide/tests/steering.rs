@@ -39,7 +39,8 @@ fn a_setting_raises_the_epoch_only_if_it_moves_clients() {
     let mut world = two_topics();
     for (kind, resource, name, value, epoch) in [
         (4, "", SUBNETS, "10.0.0.0/8=rack0", 0),
-        (4, "", VIA, "auto", 1),
+        (4, "", VIA, "auto", 0),
+        (4, "", VIA, "bucket", 1),
         (2, "t", VIA, "bucket", 1),
         (4, "", SUBNETS, "10.0.0.0/8=rack1", 2),
         (2, "t", ENABLE, "false", 3),

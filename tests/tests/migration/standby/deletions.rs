@@ -161,7 +161,7 @@ fn each_recovery_takes_the_newest_deleted_topic_without_its_purged_records() {
     east.cli.produce("t", 20..22);
     west.cli.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
     east.run("topic delete t");
-    await_strays(&west, &json!(vec![["deleted"]; 4]));
+    WAIT.until("both topics are kept", || west.run("storage stray list").matches(" deleted").count() == 4);
 
     assert!(west.cli.run(RECOVER).err.contains("1 more deleted topic(s)"));
     west.run(RECOVER);
@@ -183,4 +183,32 @@ fn without_logs_nothing_is_recovered_and_without_a_pair_the_command_releases_the
     west.run(RECOVER);
     west.cli.produce("t", 22..24);
     assert_eq!(west.cli.rows("topic list", &["topic"]), json!([["t"]]));
+}
+
+#[test]
+fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
+    let [east, west] = mirrored("--standby", &["log.retention.check.interval.ms=200"]);
+    let adopt = |topic: &str, end_offset: i64| {
+        let strays = west.cli.rows("storage stray list", &["name", "end_offset", "topic_state"]);
+        let purged =
+            strays.as_array().unwrap().iter().filter(|row| row[1] == end_offset && row[2] == "purged");
+        let names: Vec<&str> = purged.map(|row| row[0].as_str().unwrap()).collect();
+        west.run(&format!("storage stray adopt {} --topic {topic} --execute", names.join(" ")));
+        values(&west, topic)
+    };
+    let former = values(&east, "t");
+    east.run("config set topic t retention.ms=1");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[0], [0]]));
+    east.run("config delete topic t retention.ms");
+    west.await_ready();
+    assert!(!west.cli.run("cluster health").out.contains("stray"));
+    assert_eq!(adopt("expired", 5), former);
+
+    for value in ["a", "b", "c", "d"] {
+        east.run(&format!("produce t -p 0 -v {value}"));
+    }
+    east.run("topic delete-records t -p 0 --before 8");
+    WAIT.until("the purge is kept", || west.run("storage stray list").contains("purged"));
+    assert_eq!(adopt("deleted", 8), ["a", "b", "c"]);
+    assert_eq!(values(&west, "t"), ["d"]);
 }

@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use metadata::steering::is_steered;
+use metadata::zones::{VIA, Via};
+
 use super::rig::{MS, Rig, SECOND, Settings};
 use super::writer::{LOAD, Load, NO_ERRORS, errors};
 
@@ -119,4 +122,21 @@ fn sim_a_low_rate_causes_no_put_and_crosses_zones_twice() {
     let crossings =
         (rig.cluster.bytes_between_zones() - before) as f64 / rig.sum(|it| it.direct_bytes.get()) as f64;
     assert!((2.0..2.15).contains(&crossings), "{crossings}");
+}
+
+#[test]
+fn sim_only_large_batches_move_the_clients_and_small_ones_cost_no_more_than_the_network() {
+    let run = |via, batch_bytes| {
+        let rig = Rig::new("network", 1, &[]);
+        rig.configure("t", &[(VIA, via)]);
+        let (partition, before) = (rig.partition(0), rig.cluster.bytes_between_zones());
+        let load = Load { partitions: 1, batch_bytes, in_flight: 1, ..LOAD };
+        assert_eq!(errors(&rig.finish(vec![rig.write(partition.leader, load)])), NO_ERRORS);
+        let is_steered = is_steered(&rig.cluster.committed().unwrap().image, "t", Via::Network);
+        assert_eq!(rig.partition(0).leader_epoch - partition.leader_epoch, i32::from(is_steered));
+        (is_steered, rig.cluster.bytes_between_zones() - before)
+    };
+    let [(_, plain), (is_steered, small)] = ["network", "auto"].map(|via| run(via, 200));
+    assert!(!is_steered && 100 * small <= 110 * plain, "{small} bytes instead of {plain}");
+    assert!(run("auto", 1000).0);
 }

@@ -6,6 +6,7 @@ use bucket::sim::Faults;
 use futures_util::future::join_all;
 use host::Task;
 use host::sim::Node;
+use metadata::zones::VIA;
 use metrics::ParcelMetrics;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -85,13 +86,22 @@ impl Rig {
         self.run_for(3 * SECOND);
     }
 
+    /// The writers use their zones from the start, so `auto` must not wait for large batches.
     pub(super) fn set_via(&self, topic: &str, via: &str) {
-        let (name, value) = (Str::from("weir.replication.via"), Some(Str::from(via)));
-        let configs = vec![AlterableConfig { name, value, ..Default::default() }];
+        let steering = (via == "auto").then_some((metadata::steering::ENABLE, "true"));
+        self.configure(topic, &Vec::from_iter([(VIA, via)].into_iter().chain(steering)));
+    }
+
+    pub(super) fn configure(&self, topic: &str, configs: &[(&str, &str)]) {
+        let config = |(name, value): &(&str, &str)| AlterableConfig {
+            name: Str::from(*name),
+            value: Some(Str::from(*value)),
+            ..Default::default()
+        };
         let resource = AlterConfigsResource {
             resource_type: 2,
             resource_name: Str::from(topic),
-            configs,
+            configs: configs.iter().map(config).collect(),
             ..Default::default()
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };

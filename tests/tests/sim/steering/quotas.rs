@@ -10,7 +10,8 @@ fn throttle_seconds(via: &'static str, record_bytes: usize) -> [i32; 2] {
     let mut case = Case::start(via);
     let create = move |node: Node| async move {
         let replicas: [&[i32]; 3] = [&[ENTRY, 13, LEADER], &[13, LEADER, ENTRY], &[LEADER, ENTRY, 13]];
-        requests::create_topic(&node, "wide", &replicas, &[(VIA, via)]).await
+        requests::create_topic(&node, "wide", &replicas, &[(VIA, via), (metadata::steering::ENABLE, "true")])
+            .await
     };
     case.topic_id = case.at(LEADER, create).unwrap();
     let limit = |key: &'static str| OpData { key: key.into(), value: 10_000.0, ..Default::default() };

@@ -176,6 +176,7 @@ impl Found {
         let now_ms = client.host.clock().wall_ms();
         for Stray { broker, log } in strays {
             let topic_state = match self.topic_ids.get(&log.topic) {
+                _ if log.is_purged => "purged",
                 _ if self.kept.contains_key(&log.topic_id.to_string()) => "deleted",
                 None => "missing",
                 Some(id) if *id == log.topic_id => "exists",

@@ -62,7 +62,7 @@ async fn act(broker: &BrokerServer, request: &AlterReplicaLogDirsRequest) -> Res
         ADOPT => adopt(broker, dir, stray, id).await,
         other => Err((ErrorCode::InvalidRequest, format!("unknown action {other}"))),
     };
-    dir.count_strays(&broker.metadata.current()).await;
+    dir.count_strays(&broker.metadata.current(), broker.host.clock()).await;
     result
 }
 

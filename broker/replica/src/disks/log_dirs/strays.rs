@@ -1,7 +1,7 @@
 //! Counts and describes the stray logs of a log dir. Replicas and operators create and remove them at any time, so the
 //! directory is the only record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,14 +10,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use host::{Clock, Fs, Mutex};
 use metadata::{Image, deletions};
-use protocol::Str;
 use protocol::messages::describe_log_dirs_response::StrayLog;
+use protocol::{Str, Uuid};
 use settings::cordoned_dirs::absolute;
-use storage::LogDir;
+use storage::{LogDir, Purge};
 
 use super::{Dir, LogDirs};
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
+/// The segments of a purge move into their stray log within this time.
+const PURGE_MS_MAX: i64 = 20_000;
 
 /// The result of the last count.
 #[derive(Debug, Default)]
@@ -27,7 +29,7 @@ pub struct Strays {
     /// Held while a stray log is adopted or discarded.
     pub turn: tokio::sync::Mutex<()>,
     /// The logs that `obsolete_strays.rs` checks: those that this incarnation has set aside because they were no longer
-    /// assigned to it, and those of kept topics that have expired.
+    /// assigned to it, and those of kept topics and purges that have expired.
     pub(crate) unassigned: Mutex<BTreeSet<UnassignedLog>>,
 }
 
@@ -36,6 +38,33 @@ pub(crate) struct UnassignedLog {
     pub(crate) path: PathBuf,
     pub(crate) topic: String,
     pub(crate) partition: i32,
+}
+
+/// A stray log, as a count finds it.
+struct Counted {
+    log: UnassignedLog,
+    topic_id: Option<Uuid>,
+    bytes: u64,
+    purge: Option<Purge>,
+}
+
+/// Of the purges of a partition, only the largest and the newest stay, because Kafka Streams purges all the time.
+fn expired_purges(strays: &[Counted], now_ms: i64, needs_space: bool) -> Vec<UnassignedLog> {
+    let mut by_partition: BTreeMap<_, Vec<(&Counted, Purge)>> = BTreeMap::new();
+    for (stray, purge) in strays.iter().filter_map(|it| Some((it, it.purge?))) {
+        by_partition.entry((stray.topic_id, stray.log.partition)).or_default().push((stray, purge));
+    }
+    let mut expired = Vec::new();
+    for purges in by_partition.into_values() {
+        let largest = purges.iter().map(|(stray, purge)| (stray.bytes, purge.time_ms)).max();
+        let newest = purges.iter().map(|(_, purge)| purge.time_ms).max();
+        for (stray, Purge { time_ms, grace_ms }) in purges {
+            let is_wanted = Some((stray.bytes, time_ms)) == largest || Some(time_ms) == newest;
+            let kept_ms = if is_wanted && !needs_space { grace_ms.max(PURGE_MS_MAX) } else { PURGE_MS_MAX };
+            expired.extend((now_ms.saturating_sub(time_ms) >= kept_ms).then(|| stray.log.clone()));
+        }
+    }
+    expired
 }
 
 impl Strays {
@@ -53,7 +82,8 @@ impl LogDirs {
     pub async fn count_strays(&self, clock: &Clock, current_image: impl Fn() -> Arc<Image>) {
         loop {
             let image = current_image();
-            join_all(self.all().filter(|dir| dir.is_usable()).map(|dir| dir.count_strays(&image))).await;
+            join_all(self.all().filter(|dir| dir.is_usable()).map(|dir| dir.count_strays(&image, clock)))
+                .await;
             drop(image);
             clock.sleep(COUNT_INTERVAL).await;
         }
@@ -62,22 +92,28 @@ impl LogDirs {
 
 impl Dir {
     /// Keeps the last count if the dir cannot be read. It leaves out the logs that expire without an operator.
-    pub async fn count_strays(self: &Arc<Self>, image: &Image) {
+    pub async fn count_strays(self: &Arc<Self>, image: &Image, clock: &Clock) {
         let dir = self.files.path().to_owned();
         let list = move |fs: &Fs| {
             let strays = LogDir::stored_logs(fs, &dir).ok()?.into_iter().filter(|log| log.is_stray);
             let found = strays.map(|log| {
                 let path = dir.join(log.name);
-                let (id, bytes) =
-                    (LogDir::topic_id(fs, &path), LogDir::segment_bytes(fs, &path).unwrap_or(0));
-                (UnassignedLog { path, topic: log.topic, partition: log.partition }, id, bytes)
+                Counted {
+                    topic_id: LogDir::topic_id(fs, &path),
+                    bytes: LogDir::segment_bytes(fs, &path).unwrap_or(0),
+                    purge: Purge::of(fs, &path),
+                    log: UnassignedLog { path, topic: log.topic, partition: log.partition },
+                }
             });
             Some(found.collect::<Vec<_>>())
         };
         let Some(Ok(Some(found))) = self.unless_stalled(self.disk.read_slow(list)).await else { return };
         let (mut logs, mut total_bytes) = (0, 0);
-        for (log, topic_id, bytes) in found {
+        let expired = expired_purges(&found, clock.bounds().earliest_ms, self.room.is_nearly_full());
+        self.strays.unassigned.lock().extend(expired);
+        for Counted { log, topic_id, bytes, purge } in found {
             match topic_id {
+                _ if purge.is_some() => {}
                 Some(id) if deletions::has_expired(image, id) => self.strays.unassigned.lock().extend([log]),
                 Some(id) if deletions::will_expire(image, id) => {}
                 _ => (logs, total_bytes) = (logs + 1, total_bytes + bytes),
@@ -99,6 +135,7 @@ impl Dir {
                 let summary = summary.unwrap_or_default();
                 StrayLog {
                     log_dir: log_dir.clone(),
+                    is_purged: summary.is_purged,
                     name: Str::from(log.name),
                     topic: Str::from(log.topic),
                     partition_index: log.partition,
@@ -115,5 +152,30 @@ impl Dir {
             Some(described.collect())
         };
         self.unless_stalled(self.disk.read_slow(describe)).await?.ok()?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_and_the_newest_purge_stay_for_the_grace_period_unless_space_is_needed() {
+        let stray = |(name, bytes, time_ms): (&str, u64, Option<i64>)| Counted {
+            log: UnassignedLog { path: name.into(), topic: "t".to_owned(), partition: 0 },
+            topic_id: Some(Uuid(1)),
+            bytes,
+            purge: time_ms.map(|time_ms| Purge { time_ms, grace_ms: 100_000 }),
+        };
+        let strays =
+            [("large", 9, Some(0)), ("small", 5, Some(1)), ("new", 1, Some(30_000)), ("other", 1, None)];
+        let expired = |now_ms, needs_space| {
+            let logs = expired_purges(&strays.map(stray), now_ms, needs_space);
+            Vec::from_iter(logs.iter().map(|it| it.path.display().to_string())).join(" ")
+        };
+        assert_eq!(expired(40_000, false), "small");
+        assert_eq!(expired(40_000, true), "large small");
+        assert_eq!(expired(100_000, false), "large small");
+        assert_eq!(expired(130_000, false), "large small new");
     }
 }

@@ -106,6 +106,7 @@ fn is_secret(kind: ResourceType, name: &str, value: &str) -> bool {
             ResourceType::DELIVERY
             | ResourceType::DELETED_TOPICS
             | ResourceType::BALANCER
+            | ResourceType::STEERING
             | ResourceType::PAIR => false,
             _ => true,
         }

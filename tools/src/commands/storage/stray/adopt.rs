@@ -11,10 +11,12 @@ use std::ops::Range;
 
 use admin::client::{Client, check_code};
 use admin::cluster_state::{self, ClusterState};
+use admin::configs::{self, EntityKind};
 use admin::offsets::{self, EARLIEST, LATEST};
 use admin::reassignments;
 use admin::topics::{creatable, create_request};
 use admin::wait_limit::WaitLimit;
+use metadata::mirrors::TOPIC_SOURCE_ID;
 use protocol::messages::AlterReplicaLogDirsRequest;
 use protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use protocol::{ErrorCode, InternalTopic, Str, bounds};
@@ -160,7 +162,11 @@ async fn create_topics(client: &Client, steps: &[Step]) -> Result<(), String> {
             broker_ids: vec![*brokers.get(&partition_index).unwrap_or(of_last)],
             ..Default::default()
         };
-        let mut topic = creatable(name, -1, -1, KEEP_EVERYTHING);
+        // A standby creates a topic only for records that it has kept.
+        let purged = steps.iter().find(|step| step.key.0 == *name && step.stray.log.is_purged);
+        let source_id = purged.map(|step| step.stray.log.topic_id.to_string());
+        let source = source_id.as_deref().map(|id| (TOPIC_SOURCE_ID, id));
+        let mut topic = creatable(name, -1, -1, KEEP_EVERYTHING.into_iter().chain(source));
         topic.assignments = (0..=*last).map(assignment).collect();
         let request = create_request(client, vec![topic]);
         for created in client.call(&request).await?.topics {
@@ -169,6 +175,9 @@ async fn create_topics(client: &Client, steps: &[Step]) -> Result<(), String> {
                 created.error_code,
                 created.error_message.as_ref(),
             )?;
+        }
+        if source.is_some() {
+            configs::change(client, EntityKind::Topic, name, &[(TOPIC_SOURCE_ID, None)]).await?;
         }
     }
     Ok(())

@@ -92,6 +92,7 @@ impl Recovery {
         let is_of_topic =
             |it: &&Stray| it.log.failure.is_empty() && it.log.topic_id.to_string() == self.topic.id;
         let mut strays: Vec<&Stray> = self.found.strays.iter().filter(is_of_topic).collect();
+        strays.retain(|it| !it.log.is_purged);
         strays.sort_by_key(|it| (it.log.end_offset, -it.log.start_offset));
         let mut longest = BTreeMap::new();
         longest.extend(strays.into_iter().map(|it| (it.log.partition_index, it.clone())));
