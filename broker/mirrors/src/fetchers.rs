@@ -364,21 +364,21 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
     Ok(())
 }
 
-/// Whether a compacted copy was paused for so long that it may have missed tombstones. `None` if that is not known yet.
+/// Whether a copy was paused for so long that it may have missed tombstones. `None` if that is not known yet.
 async fn is_outdated(copying: &Copying, item: &CopyItem, data: &PartitionData) -> Option<bool> {
     let context = &copying.context;
     let partition = &item.followed.partition;
     let settings =
         partition.settings(&context.metadata.current(), &context.config.server, context.config.node_id);
     let offsets = partition.offsets();
-    let Some(records) =
-        data.records.as_ref().filter(|_| settings.compacted && offsets.log_start < offsets.log_end)
-    else {
+    let Some(records) = data.records.as_ref().filter(|_| offsets.log_start < offsets.log_end) else {
         return Some(false);
     };
     let records = records.clone().to_bytes().unwrap_or_default();
     let headers: Vec<_> = batch::batches(records).map_while(Result::ok).map(|batch| batch.header).collect();
-    if headers.is_empty() || has_every_offset(headers, item.log_end, Offset(data.high_watermark)) {
+    // The source may have turned compaction on during the pause. Only a gap then shows it.
+    let end = if settings.compacted { Offset(data.high_watermark) } else { item.log_end };
+    if headers.is_empty() || has_every_offset(headers, item.log_end, end) {
         return Some(false);
     }
     let clock = context.host.clock();

@@ -14,7 +14,7 @@ use metadata::pair::calls::{Call, Step};
 use metadata::pair::{Pair, Phase};
 
 use super::progress::Progress;
-use super::side::Side;
+use super::side::{Side, is_transient};
 use super::{Options, Outcome, conflict};
 use crate::mirrors::transactions::some_of;
 use crate::mirrors::{drill, loss};
@@ -23,6 +23,8 @@ use crate::{AdminError, Client, ErrorKind};
 
 /// Limits the checks, and each phase in which producers wait. Below `SWITCHOVER_PHASE_MAX`.
 const PHASE_LIMIT: WaitLimit = WaitLimit { timeout: Some(Duration::from_secs(20)) };
+/// A wait for the standby reads the topics of the primary again after this time.
+const STEP_LIMIT: WaitLimit = WaitLimit { timeout: Some(Duration::from_secs(1)) };
 /// Writes stop only once the standby is at most this far behind.
 const LAG_MAX: Duration = Duration::from_secs(3);
 
@@ -127,9 +129,8 @@ impl Switchover<'_> {
         self.there.validate(&self.primary, Step::Drain).await?;
         let deadline = self.phase_deadline();
         let unready = |it: &Progress| it.offline().or(it.link_failure.as_ref().map(ToString::to_string));
-        let source = self.there.until(Call::Progress, &self.primary, &deadline, unready).await?;
-        let uncopied = |it: &Progress| it.difference(&source, |_, _| true);
-        let copy = self.here.until(Call::Progress, &self.standby, &deadline, uncopied).await?;
+        let mut source = self.there.until(Call::Progress, &self.primary, &deadline, unready).await?;
+        let copy = self.await_copy(&mut source, |_, _| true, &deadline).await?;
         if self.options.compares_settings {
             self.check_settings().await.map_err(|it| it.with_advice("; correct this, or add --force"))?;
         }
@@ -139,6 +140,29 @@ impl Switchover<'_> {
             notes.push(format!("{} record(s) must be copied first", copy.lag(&source)));
         }
         Ok(notes)
+    }
+
+    /// Waits until the standby has enough of `source`. It never gets a topic that the primary deletes meanwhile.
+    async fn await_copy(
+        &self,
+        source: &mut Progress,
+        is_enough: fn(&i64, &i64) -> bool,
+        deadline: &Deadline,
+    ) -> Result<Progress, AdminError> {
+        let clock = self.here.client.host.clock();
+        loop {
+            let step = STEP_LIMIT.deadline(clock.now());
+            match self
+                .here
+                .until(Call::Progress, &self.standby, &step, |it| it.difference(source, is_enough))
+                .await
+            {
+                Err(error) if is_transient(&error) && deadline.pause(clock, Duration::ZERO).await => {}
+                result => return result,
+            }
+            let present = self.there.progress(&self.primary, deadline).await?.topics;
+            source.topics.retain(|id, _| present.contains_key(id));
+        }
     }
 
     async fn check_settings(&self) -> Result<(), AdminError> {
@@ -151,11 +175,9 @@ impl Switchover<'_> {
         let clock = self.here.client.host.clock();
         self.here.until(Call::CatchUp, &self.standby, &self.phase_deadline(), Progress::unfinished).await?;
         loop {
-            let source = self.there.progress(&self.primary, deadline).await?;
+            let mut source = self.there.progress(&self.primary, deadline).await?;
             let begun = clock.now();
-            self.here
-                .until(Call::Progress, &self.standby, deadline, |it| it.difference(&source, i64::ge))
-                .await?;
+            self.await_copy(&mut source, i64::ge, deadline).await?;
             if clock.now() - begun <= LAG_MAX {
                 return Ok(());
             }
