@@ -285,7 +285,7 @@ impl Chaos {
         for topic in self.topics.iter().map(life::Topic::connect) {
             drop(host.spawn(
                 "mover between log dirs",
-                topic.client.relocate_for_ever(topic.name, life::PARTITIONS_MAX),
+                topic.client().clone().relocate_for_ever(topic.name, life::PARTITIONS_MAX),
             ));
         }
         drop(host.spawn("maker of topics", topics::change_for_ever(client())));

@@ -7,9 +7,11 @@
 //! | `administrator` | the operations on a topic |
 //! | `declarer` | the claim of `weir apply` on a topic |
 //! | `audit` | reads every replica, and compares it with the model |
+//! | `copies` | how a topic continues in a mirror, a promoted standby or a restored topic |
 
 mod administrator;
 mod audit;
+mod copies;
 mod declarer;
 mod model;
 mod writers;
@@ -17,11 +19,13 @@ mod writers;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use host::{Mutex, Task};
 use protocol::ids::PartitionId;
 
 use self::administrator::Operation;
+pub use self::copies::Saved;
 use self::model::TopicModel;
 use super::client::Client;
 use super::connections::Endpoints;
@@ -40,6 +44,10 @@ pub struct Mix {
     late_percent: u64,
     transactional_writers: usize,
     pub(crate) is_tiered: bool,
+    /// `delete.retention.ms`
+    pub tombstone_ms: &'static str,
+    /// The table has a backup in the bucket.
+    pub(crate) has_backup: bool,
     /// It needs brokers that serve the calls of services.
     pub(crate) has_claims: bool,
 }
@@ -52,9 +60,17 @@ impl Mix {
             late_percent: random.one_of(&[0, 40, 40, 90]),
             transactional_writers: random.one_of(&[0, 1, 4]),
             is_tiered,
+            tombstone_ms: "500",
+            has_backup: false,
             has_claims: false,
         }
     }
+}
+
+#[derive(Clone)]
+struct Site {
+    endpoints: Endpoints,
+    client: Client,
 }
 
 /// One name, which several topics have in turn.
@@ -62,8 +78,11 @@ impl Mix {
 pub struct Topic {
     pub(super) name: &'static str,
     mix: Mix,
-    endpoints: Endpoints,
-    pub(super) client: Client,
+    sites: Vec<Site>,
+    /// The index of the cluster to which the bootstrap name points.
+    site: Arc<AtomicUsize>,
+    /// Held during an operation.
+    turn: Arc<tokio::sync::Mutex<()>>,
     model: Arc<Mutex<TopicModel>>,
     /// How often each operation has succeeded.
     pub happened: Arc<Mutex<BTreeMap<&'static str, usize>>>,
@@ -79,8 +98,9 @@ impl Topic {
         Topic {
             name,
             mix: mix.clone(),
-            endpoints,
-            client: client.clone(),
+            sites: vec![Site { endpoints, client: client.clone() }],
+            site: Arc::default(),
+            turn: Arc::default(),
             model: Arc::default(),
             happened,
             attempted: Arc::default(),
@@ -89,7 +109,7 @@ impl Topic {
 
     /// The tasks end when the client is stopped.
     pub fn start(&self) -> Vec<Task<()>> {
-        let host = &self.endpoints.host;
+        let host = &self.endpoints().host;
         let mut tasks = vec![
             host.spawn("administrator", self.connect().administer()),
             host.spawn("writer", self.connect().write_keys()),
@@ -105,7 +125,23 @@ impl Topic {
 
     /// This topic on new connections.
     pub fn connect(&self) -> Topic {
-        Topic { client: self.client.through(self.endpoints.connect().client), ..self.clone() }
+        let mut topic = self.clone();
+        for Site { endpoints, client } in &mut topic.sites {
+            *client = client.through(endpoints.connect().client);
+        }
+        topic
+    }
+
+    fn site(&self) -> usize {
+        self.site.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        &self.sites[self.site()].client
+    }
+
+    fn endpoints(&self) -> &Endpoints {
+        &self.sites[self.site()].endpoints
     }
 
     /// Records that a replica loses power before it has flushed these offsets.
@@ -123,13 +159,13 @@ impl Topic {
 
     /// Sometimes only two brokers, so that replicas leave and return in a cluster of three too.
     fn some_replicas(&self) -> Vec<i32> {
-        let mut replicas = self.client.some_replicas();
-        replicas.truncate(if self.client.below(3) == 0 { 2 } else { 3 });
+        let mut replicas = self.client().some_replicas();
+        replicas.truncate(if self.client().below(3) == 0 { 2 } else { 3 });
         replicas
     }
 
     fn some_partition(&self) -> i32 {
         let count = self.model.lock().partition_count.max(1);
-        self.client.below(count as u64) as i32
+        self.client().below(count as u64) as i32
     }
 }

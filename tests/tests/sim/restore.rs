@@ -2,7 +2,7 @@
 //!
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG=info` shows its faults. `WEIR_SIM_SEEDS` sets the number of seeds.
 
-use tests::sim::chaos::restores::{RESTORED, TORN, run};
+use tests::sim::chaos::restores::{RESTORED, TORN, run, run_transactions};
 use tests::sim::seeds;
 
 const SEEDS: u64 = 12;
@@ -15,5 +15,11 @@ fn sim_a_restored_point_has_whole_transactions_with_their_offsets() {
 
 #[test]
 fn sim_finds_markers_without_the_time_of_the_decision() {
-    seeds::find(run, 0, SEEDS, broker::Broken { omits_decision_times: true, ..Default::default() }, TORN);
+    seeds::find(
+        run_transactions,
+        0,
+        SEEDS,
+        broker::Broken { omits_decision_times: true, ..Default::default() },
+        TORN,
+    );
 }

@@ -1,10 +1,15 @@
 //! A pair of clusters that are 100 ms apart, under load. A fault follows one step of each command.
 //!
+//! The topics of `tests::sim::life` check the records. `workload` adds what their model lacks: groups, positions of
+//! consumers, and retries at the other cluster. `migration` runs a mirror instead of a pair.
+//!
 //! The seeds enumerate the combinations of steps and faults. The default seeds cover every step, and the 24 seeds of
 //! `make standby` every combination.
 
 mod faults;
 mod ledger;
+mod life;
+mod migration;
 mod one_writer;
 mod operator;
 mod requests;
@@ -34,12 +39,19 @@ fn switch_over(sites: Sites, seed: u64) -> Outcome {
 }
 
 fn switchovers(seed: u64, broken: Broken) -> Outcome {
-    switch_over(Sites::start(seed, broken), seed)
+    switch_over(Sites::start(seed, broken).with_life(), seed)
+}
+
+fn disaster(seed: u64, broken: Broken) -> Outcome {
+    recover(Sites::start(seed, broken), seed)
+}
+
+fn disaster_with_life(seed: u64, broken: Broken) -> Outcome {
+    recover(Sites::start(seed, broken).with_life(), seed)
 }
 
 /// Loses the primary while the mirror lags, and finally makes it the primary again.
-fn disaster(seed: u64, broken: Broken) -> Outcome {
-    let sites = Sites::start(seed, broken);
+fn recover(sites: Sites, seed: u64) -> Outcome {
     let variant = (seed + seed / Command::Failover.steps()) % DISASTER_VARIANTS;
     let disaster = Disaster::ALL[variant as usize / 2];
     sites.workload.ledger().cuts = variant % 2 == 1;
@@ -47,12 +59,12 @@ fn disaster(seed: u64, broken: Broken) -> Outcome {
         sites.execute(Command::Switchover, None);
         sites.await_progress();
     }
-    sites.lose_primary(disaster);
-    sites.execute(Command::Failover, Some(seed));
+    sites.fail_over(disaster, seed);
     sites.pass(2 * SECOND);
     sites.recover_old_primary(disaster);
     sites.execute(Command::Rejoin, Some(seed));
     sites.await_progress();
+    sites.check_saved_life();
     sites.check_consumers();
     sites.execute(Command::Switchover, None);
     sites.await_progress();
@@ -66,8 +78,8 @@ fn sim_switchovers_lose_and_repeat_nothing() {
 
 #[test]
 fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
-    let progress = [&PROGRESS[..], &[ledger::SAVED]].concat();
-    seeds::check(disaster, Command::Failover.steps(), &progress, 5);
+    let progress = [&PROGRESS[..], &[ledger::SAVED, life::SAVED]].concat();
+    seeds::check(disaster_with_life, Command::Failover.steps(), &progress, 5);
 }
 
 #[test]
@@ -84,6 +96,7 @@ fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
 fn sim_finds_a_rejoin_that_saves_nothing() {
     let broken = broker::Broken { rejoins_without_saving: true, ..Default::default() };
     seeds::find(disaster, 0, DISASTER_VARIANTS, broken, ledger::LOST_RECORD);
+    seeds::find(disaster_with_life, 0, DISASTER_VARIANTS, broken, "lost and not saved");
 }
 
 #[test]

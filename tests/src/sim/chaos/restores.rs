@@ -5,13 +5,18 @@
 //! random earlier points and a final one. It restores each as a new topic, and reads that through the brokers. The clocks
 //! of the brokers differ by up to 380 ms.
 //!
+//! The topics of `life` change meanwhile. The final point of each is compared with its model.
+//!
 //! `aimed::layout` selects the cluster. For the seeds with `/ 2 % 2`, the topic is compacted instead of tiered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bucket::sim::Faults;
+use futures_util::future::join_all;
+use host::Task;
 use protocol::Uuid;
+use tiered::backup::has_backup;
 use tiered::restore::{Point, PointQuery, Selection, Source, TopicDir, find_point};
 
 use super::transactions::STATE_TOPIC;
@@ -19,9 +24,11 @@ use super::{Chaos, GROUP_TOPIC, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
 use crate::group_sim::member::Protocol;
 use crate::group_sim::{PARTITIONS, TOPIC};
 use crate::history::transactions::{Event, FinalState};
+use crate::random::Random;
 use crate::sim::connections::Endpoints;
 use crate::sim::findings::Findings;
 use crate::sim::invariants::tiered_logs;
+use crate::sim::life::{self, Mix};
 use crate::sim::tiered::ENABLED;
 use crate::sim::tiered::requests::{self, OF_TOPIC};
 use crate::sim::transactions::consumer::final_state;
@@ -48,6 +55,17 @@ const ROUNDS: u32 = 4;
 const RANDOM_POINTS: u32 = 8;
 
 pub fn run(seed: u64, broken: Broken) -> Outcome {
+    let mut mix = Mix::draw(&mut Random::new(seed), true);
+    mix.has_backup = true;
+    run_with(seed, broken, Some(mix))
+}
+
+/// Leaves out the topics of `life`.
+pub fn run_transactions(seed: u64, broken: Broken) -> Outcome {
+    run_with(seed, broken, None)
+}
+
+fn run_with(seed: u64, broken: Broken, mix: Option<Mix>) -> Outcome {
     let layout = Layout { compacts: seed / 2 % 2 == 1, expires: false, ..aimed::layout(seed, SETTINGS) };
     let mut chaos = Chaos::with_aimed_faults(Cluster::start(seed, layout, broken));
     let skews_ms: Vec<i64> = chaos.cluster.brokers.iter().map(|_| chaos.below(380) as i64 - 190).collect();
@@ -58,6 +76,9 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
     assert_eq!(chaos.cluster.world.block_on(LIMIT, configure), Ok(Ok(())));
     chaos.let_pass(3 * SECOND);
     chaos.move_replicas(&[(TOPIC, PARTITIONS), (STATE_TOPIC, 2), (GROUP_TOPIC, 1)]);
+    let topic_of = |mix, name| life::Topic::new(name, mix, endpoints.clone(), &chaos.client);
+    chaos.topics = mix.iter().flat_map(|mix| life::TOPICS.map(|name| topic_of(mix, name))).collect();
+    let writers: Vec<_> = chaos.topics.iter().flat_map(life::Topic::start).collect();
     let workload = Workload::start(endpoints, topic_id, Protocol::Classic, false);
     chaos.let_pass(4 * SECOND);
     let (begun_ms, mut points) = (chaos.now_ms(), Vec::new());
@@ -77,7 +98,7 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
         while chaos.bring_back() {}
         chaos.let_pass(chaos.millis(3000));
     }
-    chaos.check_points(&workload, (begun_ms, points))
+    chaos.check_points((&workload, writers), (begun_ms, points))
 }
 
 impl Chaos {
@@ -111,7 +132,7 @@ impl Chaos {
 
     fn check_points(
         &mut self,
-        workload: &Arc<Workload>,
+        (workload, writers): (&Arc<Workload>, Vec<Task<()>>),
         (begun_ms, mut points): (i64, Vec<Point>),
     ) -> Outcome {
         let mut findings = Findings { broken: self.recover(), ..Findings::default() };
@@ -119,6 +140,8 @@ impl Chaos {
         // A delayed write can replace a broker's progress with an earlier one, until the broker writes it again.
         self.cluster.store.apply_pending_writes();
         workload.stop();
+        let ended = self.cluster.world.block_on(LIMIT, join_all(writers)).expect("the writers end");
+        assert!(ended.iter().all(Result::is_ok), "no writer panics");
         self.let_pass(2 * SECOND);
         findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
         let ended_ms = self.now_ms();
@@ -140,13 +163,13 @@ impl Chaos {
         points.extend(self.find_point(i64::MAX));
         if findings.broken.is_empty() {
             let broken = self.compare(workload, points, &mut findings.happened);
-            findings.broken.extend(broken.err());
+            findings.broken.extend(broken.and_then(|()| self.restore_life(&mut findings.happened)).err());
         }
         // The followers of a restored tiered partition are in sync before they have its end, which the bucket has.
         let is_tiered = !self.cluster.layout.compacts;
-        self.witness
-            .broken
-            .retain(|line| !(is_tiered && line.starts_with("restored-") && line.contains("is in the ISR")));
+        let is_of_tiered =
+            |line: &str| line.starts_with(if is_tiered { "restored-" } else { "restored-life-events" });
+        self.witness.broken.retain(|line| !(is_of_tiered(line) && line.contains("is in the ISR")));
         // Only the faults that this kind of run aims are certain to happen.
         self.struck.retain(|_, count| *count > 0);
         self.outcome(findings)
@@ -165,7 +188,7 @@ impl Chaos {
             let (name, time_ms) = (&*format!("restored-{number}").leak(), point.time_ms);
             tracing::info!("restoring the point at {time_ms} as {name}");
             let offsets = offsets_of(&point, workload.topic_id);
-            let undone = self.restore(point, workload.topic_id, name)?;
+            let undone = self.restore(point, TOPIC, name)?;
             restored = FinalState { offsets, ..self.read(workload, name, &[])? };
             check(&workload.notes().events, &truth, &restored)
                 .map_err(|why| format!("{why}, at {time_ms} in {name}"))?;
@@ -179,6 +202,21 @@ impl Chaos {
                     log.iter().filter(|one| !found.into_iter().flatten().any(|it| it == *one)).collect();
                 return Err(format!("the latest point lacks records of partition {partition}: {missing:?}"));
             }
+        }
+        Ok(())
+    }
+
+    /// The latest point must have all that the model of each topic demands.
+    fn restore_life(&mut self, happened: &mut BTreeMap<&'static str, usize>) -> Result<(), String> {
+        for topic in self.topics.clone() {
+            let name = &*format!("restored-{}", topic.name).leak();
+            let point = self.find_point(i64::MAX).ok_or("the bucket has no point")?;
+            self.restore(point, topic.name, name)?;
+            let done = topic.happened.lock().clone().into_iter().filter(|(_, times)| *times > 0);
+            done.for_each(|(event, times)| *happened.entry(event).or_default() += times);
+            let (endpoints, client) = (Endpoints::of(&self.cluster), self.client.clone());
+            let audit = async move { topic.copy(name, endpoints, &client).await.connect().audit().await };
+            self.cluster.world.block_on(LIMIT, audit).map_err(|stuck| stuck.to_string())??;
         }
         Ok(())
     }
@@ -200,20 +238,23 @@ impl Chaos {
     }
 
     /// Does what `weir cluster restore` does for one topic. Returns the number of transactions that it has undone.
-    fn restore(&mut self, mut point: Point, topic_id: Uuid, name: &'static str) -> Result<usize, String> {
+    fn restore(&mut self, mut point: Point, topic: &str, name: &'static str) -> Result<usize, String> {
         let (client, layout) = (Endpoints::of(&self.cluster).connect().client, tiered_logs::layout());
         let bucket = self.cluster.store.bucket(&self.cluster.world.host());
-        let configs = [self.topic_configs(), vec![("weir.remote.restored.from", "source")]].concat();
-        let dir = TopicDir { layout: layout.clone(), id: topic_id };
+        let saved = point.backup.state.topics.iter().find(|it| it.name == topic);
+        let saved = saved.ok_or("a point lacks the topic")?.clone();
+        let dir = TopicDir { layout: layout.clone(), id: saved.id.parse().expect("it is an id") };
         let source = Source {
             dir,
             selection: Selection::Live,
             time_ms: Some(point.time_ms),
-            is_compacted: self.cluster.layout.compacts,
+            is_compacted: has_backup(&saved.configs),
         };
-        let plans = point.plans.remove(&topic_id.to_string()).ok_or("a point lacks the topic")?;
+        let plans = point.plans.remove(&saved.id).ok_or("a point lacks the records of the topic")?;
         let copy = async move {
-            let replicas = vec![&[11, 12, 13][..]; PARTITIONS as usize];
+            let configs = saved.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let configs: Vec<_> = configs.chain([("weir.remote.restored.from", "source")]).collect();
+            let replicas = vec![&[11, 12, 13][..]; plans.len()];
             let created = requests::create_topic(&client.any(), name, &replicas, &configs).await;
             let target =
                 TopicDir { layout, id: created.map_err(|code| format!("cannot create {name}: {code:?}"))? };

@@ -10,12 +10,11 @@ use crate::sim::connections::{call, checked};
 use crate::sim::tiered::requests::{self, OF_TOPIC};
 
 const DAY_MS: &str = "86400000";
-const CONFIGS: [(&str, &str); 7] = [
+const CONFIGS: [(&str, &str); 6] = [
     ("internal.segment.bytes", "900"),
     ("index.interval.bytes", "100"),
     ("segment.ms", "9223372036854775807"),
     ("retention.ms", DAY_MS),
-    ("delete.retention.ms", "500"),
     ("message.timestamp.type", "CreateTime"),
     ("cleanup.policy", "delete"),
 ];
@@ -59,19 +58,23 @@ impl Operation {
 impl Topic {
     pub(super) async fn administer(self) {
         let mut deleted = Vec::new();
+        let turn = self.turn.lock().await;
         self.create(&deleted).await;
-        while !self.client.is_stopped() && !self.mix.operations.is_empty() {
+        drop(turn);
+        while !self.client().is_stopped() && !self.mix.operations.is_empty() {
             let operation = self.one_of(&self.mix.operations);
             self.count_attempt(operation.event());
+            let turn = self.turn.lock().await;
             let result = self.perform(operation, &mut deleted).await;
+            drop(turn);
             tracing::info!("{operation:?} of {}: {result:?}", self.name);
             result.iter().for_each(|()| self.count(operation.event()));
-            self.client.pause_up_to(3000).await;
+            self.client().pause_up_to(3000).await;
         }
     }
 
     fn one_of<T: Copy>(&self, choices: &[T]) -> T {
-        choices[self.client.below(choices.len() as u64) as usize]
+        choices[self.client().below(choices.len() as u64) as usize]
     }
 
     async fn perform(&self, operation: Operation, deleted: &mut Vec<Uuid>) -> Result<(), ErrorCode> {
@@ -92,25 +95,27 @@ impl Topic {
             Operation::Move => self.reassign(index, self.some_replicas()).await,
             Operation::CancelMove => {
                 self.reassign(index, self.some_replicas()).await?;
-                self.client.pause_up_to(1 << self.client.below(10)).await;
+                self.client().pause_up_to(1 << self.client().below(10)).await;
                 self.reassign(index, Vec::new()).await
             }
         }
     }
 
     /// Retries until a topic exists that is not one of the `deleted` ones.
-    async fn create(&self, deleted: &[Uuid]) {
+    pub(super) async fn create(&self, deleted: &[Uuid]) {
         let mut configs = CONFIGS.to_vec();
+        configs.push(("delete.retention.ms", self.mix.tombstone_ms));
         if self.name == TABLE {
             self.model.lock().may_be_compacted = true;
             configs.push(("cleanup.policy", "compact"));
+            configs.extend(self.mix.has_backup.then_some(("weir.remote.backup.enable", "true")));
         } else if self.mix.is_tiered {
             configs.extend(TIERED);
         }
         let id = loop {
-            let replicas = [self.client.some_replicas(), self.client.some_replicas()];
+            let replicas = [self.client().some_replicas(), self.client().some_replicas()];
             match requests::create_topic(
-                &self.client.any(),
+                &self.client().any(),
                 self.name,
                 &[&replicas[0], &replicas[1]],
                 &configs,
@@ -118,9 +123,9 @@ impl Topic {
             .await
             {
                 Ok(id) => break id,
-                Err(_) => self.client.pause_up_to(300).await,
+                Err(_) => self.client().pause_up_to(300).await,
             }
-            let found = self.client.topic(self.name).await.filter(|found| found.error_code == 0);
+            let found = self.client().topic(self.name).await.filter(|found| found.error_code == 0);
             if let Some(found) = found.filter(|found| !deleted.contains(&found.topic_id)) {
                 break found.topic_id;
             }
@@ -136,10 +141,10 @@ impl Topic {
         let topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
         let request = DeleteTopicsRequest { topics, timeout_ms: 1500, ..Default::default() };
         loop {
-            let response = call(&self.client.any(), &request).await;
+            let response = call(&self.client().any(), &request).await;
             match response.and_then(|response| checked(response.responses[0].error_code)) {
                 Ok(()) | Err(ErrorCode::UnknownTopicId) => return Some(topic_id),
-                Err(_) => self.client.pause_up_to(300).await,
+                Err(_) => self.client().pause_up_to(300).await,
             }
         }
     }
@@ -149,18 +154,18 @@ impl Topic {
         let topic =
             CreatePartitionsTopic { name: self.name.into(), count, assignments: None, ..Default::default() };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1500, ..Default::default() };
-        checked(call(&self.client.any(), &request).await?.results[0].error_code)?;
+        checked(call(&self.client().any(), &request).await?.results[0].error_code)?;
         self.model.lock().partition_count = count;
         Ok(())
     }
 
     async fn configure(&self, name: &str, values: &[&str]) -> Result<(), ErrorCode> {
-        requests::configure(&self.client.any(), (OF_TOPIC, self.name), &[(name, self.one_of(values))]).await
+        requests::configure(&self.client().any(), (OF_TOPIC, self.name), &[(name, self.one_of(values))]).await
     }
 
     async fn reassign(&self, index: i32, replicas: Vec<i32>) -> Result<(), ErrorCode> {
         checked(
-            self.client
+            self.client()
                 .reassign((self.name, index), replicas)
                 .await
                 .ok_or(ErrorCode::NetworkException)?
@@ -169,14 +174,14 @@ impl Topic {
     }
 
     async fn delete_records(&self, index: i32) -> Result<(), ErrorCode> {
-        let found = self.client.leader(self.name, index).await;
+        let found = self.client().leader(self.name, index).await;
         let (leader, id) =
             found.filter(|(_, id)| self.model.lock().id == Some(*id)).ok_or(ErrorCode::LeaderNotAvailable)?;
         let end =
             self.model.lock().partition(id, index).acknowledged.last().map_or(0, |(offset, _)| offset + 1);
-        let offset = self.client.below(end.unsigned_abs() + 1) as i64;
+        let offset = self.client().below(end.unsigned_abs() + 1) as i64;
         let is_complete = async || {
-            let topic = self.client.topic_at(&leader, self.name).await.unwrap_or_default();
+            let topic = self.client().topic_at(&leader, self.name).await.unwrap_or_default();
             topic
                 .partitions
                 .get(index as usize)

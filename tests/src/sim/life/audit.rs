@@ -21,7 +21,7 @@ impl Topic {
             match self.audit_once().await {
                 Err(fault) if !fault.starts_with(UNEXPECTED) => {
                     tracing::debug!("the audit of {} is repeated: {fault}", self.name);
-                    self.client.pause(Duration::from_secs(1)).await
+                    self.client().pause(Duration::from_secs(1)).await
                 }
                 // A consumer has already got the wrong record, even if other sizes of fetches hide it.
                 result => return result.map_err(|fault| format!("{fault} ({})", self.name)),
@@ -31,7 +31,7 @@ impl Topic {
     }
 
     async fn audit_once(&self) -> Result<(), String> {
-        let topic = self.client.topic(self.name).await.ok_or("no broker responds")?;
+        let topic = self.client().topic(self.name).await.ok_or("no broker responds")?;
         let is_expected = {
             let model = self.model.lock();
             model.id == Some(topic.topic_id) && topic.partitions.len() >= model.partition_count as usize
@@ -50,7 +50,7 @@ impl Topic {
 
     async fn audit_partition(&self, id: Uuid, partition: &MetadataResponsePartition) -> Result<(), String> {
         let index = partition.partition_index;
-        let leader = self.client.node(partition.leader_id).ok_or("no leader")?;
+        let leader = self.client().node(partition.leader_id).ok_or("no leader")?;
         let offset_at = async |timestamp| {
             let found = requests::list_offset(&leader, (self.name, index), timestamp).await;
             found.map(|found| found.offset).map_err(|code| format!("no offset for {timestamp}: {code}"))
@@ -76,8 +76,12 @@ impl Topic {
     }
 
     /// Also returns the timestamp of each offset.
-    async fn read(&self, broker: i32, mut read: Read) -> Result<(Contents, BTreeMap<i64, i64>), ErrorCode> {
-        let node = self.client.node(broker).expect("a replica is on a broker");
+    pub(super) async fn read(
+        &self,
+        broker: i32,
+        mut read: Read,
+    ) -> Result<(Contents, BTreeMap<i64, i64>), ErrorCode> {
+        let node = self.client().node(broker).expect("a replica is on a broker");
         // A follower relays a read below its own start. The result would mix two logs that compact at their own pace.
         read.offset = read.offset.max(requests::own_log_start(&node, (self.name, read.partition)).await?);
         let mut contents = Contents { start: read.offset, ..Contents::default() };
@@ -85,7 +89,7 @@ impl Topic {
         let text = |bytes: bytes::Bytes| String::from_utf8_lossy(&bytes).into_owned();
         for _ in 0..FETCHES_MAX {
             // Each response must list the aborted transactions of its own range.
-            read.bytes_max = 100 << self.client.below(6);
+            read.bytes_max = 100 << self.client().below(6);
             let fetched = requests::fetch(&node, read).await?;
             let batches = fetched
                 .batches

@@ -20,13 +20,13 @@ fn claim(number: u64) -> Option<Claim> {
 
 impl Topic {
     pub(super) async fn declare(self) {
-        while !self.client.is_stopped() {
-            self.client.pause_up_to(2000).await;
+        while !self.client().is_stopped() {
+            self.client().pause_up_to(2000).await;
             let number = self.model.lock().claim_number;
             let change =
                 ClaimChange { object: self.object(), before: claim(number), after: claim(number + 1) };
             let change = ChangeClaims { changes: vec![change] };
-            let Ok(response) = call(&self.client.any(), &service::request(&change)).await else { continue };
+            let Ok(response) = call(&self.client().any(), &service::request(&change)).await else { continue };
             let checked = match service::reply_in(&change, &response) {
                 Ok(()) => {
                     self.model.lock().claim_number += 1;
@@ -51,7 +51,7 @@ impl Topic {
     /// None if the broker did not return the claims. A change without a response may have taken effect.
     async fn check_claim(&self) -> Result<Option<()>, String> {
         let number = self.model.lock().claim_number;
-        let Ok(response) = call(&self.client.any(), &service::request(&ReadClaims)).await else {
+        let Ok(response) = call(&self.client().any(), &service::request(&ReadClaims)).await else {
             return Ok(None);
         };
         let claims: Result<_, AdminError> = service::reply_in(&ReadClaims, &response);

@@ -10,6 +10,8 @@
 //!
 //! A request without a response may take effect at any later time, also on the next topic of the same name.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -24,7 +26,7 @@ pub(super) struct Record {
     pub(super) value: Option<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct TopicModel {
     /// None while the topic is being deleted or created.
     pub(super) id: Option<Uuid>,
@@ -37,14 +39,18 @@ pub(super) struct TopicModel {
     /// The number of the newest claim that was acknowledged.
     pub(super) claim_number: u64,
     pub(super) claim_fault: Option<String>,
+    /// From a fail-over until the rejoin: the former primary, and the id of its topic.
+    lost: Option<(usize, Uuid)>,
     partitions: BTreeMap<(Uuid, i32), PartitionModel>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PartitionModel {
     /// A list, so that an offset that was acknowledged twice shows.
     pub(super) acknowledged: Vec<(i64, Record)>,
     pub(super) doubtful: Vec<Record>,
+    /// The acknowledged records that a standby lacked after a fail-over.
+    uncopied: Vec<(i64, Record)>,
     /// The offsets of the records that are older than the retention.
     pub(super) late: BTreeSet<i64>,
     /// The highest offset of an acknowledged DeleteRecords.

@@ -96,8 +96,13 @@ impl Sites {
         ids.iter().for_each(|id| cluster.restart(*id));
     }
 
-    /// Lets the mirror fall behind before the disaster.
     pub(super) fn lose_primary(&self, disaster: Disaster) {
+        self.fall_behind();
+        self.give_up_primary(disaster);
+    }
+
+    /// Cuts the link, so that the mirror falls behind.
+    pub(super) fn fall_behind(&self) {
         let cluster = &self.clusters[self.primary()];
         // One broker falls behind first, so that the standby has parts of transactions.
         let (_, first) = &cluster.brokers[self.below(3) as usize];
@@ -105,6 +110,10 @@ impl Sites {
         self.pass(Duration::from_millis(self.below(1500)));
         self.cut_link();
         self.pass(SECOND);
+    }
+
+    pub(super) fn give_up_primary(&self, disaster: Disaster) {
+        let cluster = &self.clusters[self.primary()];
         self.workload.ledger().lose_primary();
         if disaster == Disaster::PowerLoss {
             cluster.machines().for_each(|(id, _)| cluster.crash(*id, CrashKind::Power));

@@ -15,6 +15,7 @@ use tests::sim::transactions::consumer::final_state;
 use tests::sim::{Broken, Cluster, Layout};
 
 use super::ledger::{STUCK, TWO_WRITERS};
+use super::life::Life;
 use super::workload::{COUNTS, PARTITIONS, PROBES, RECORDS, Workload};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -31,6 +32,7 @@ const SETTINGS: &[(&str, &str)] = &[
 pub(super) struct Sites {
     pub(super) clusters: [Cluster; 2],
     pub(super) workload: Workload,
+    pub(super) life: Life,
     pub(super) options: Options,
 }
 
@@ -44,16 +46,23 @@ impl Sites {
         Layout { controllers: 3, brokers: 3, flushes: true, settings: SETTINGS, ..Layout::default() }
     }
 
-    pub(super) fn start_with(seed: u64, layout: Layout, broken: Broken) -> Sites {
+    /// Starts two clusters that know nothing of each other.
+    pub(super) fn start_apart(seed: u64, layout: Layout, broken: Broken) -> Sites {
         let first = Cluster::start(seed, layout, broken);
         let second = first.start_partner(ROUND_TRIP);
         let clusters = [first, second];
         let sites = Sites {
             workload: Workload::new(clusters.each_ref().map(Endpoints::of)),
             clusters,
+            life: Life::default(),
             options: Options { name: MIRROR.to_owned(), executes: true, ..Options::default() },
         };
         sites.await_brokers();
+        sites
+    }
+
+    pub(super) fn start_with(seed: u64, layout: Layout, broken: Broken) -> Sites {
+        let sites = Sites::start_apart(seed, layout, broken);
         for topic in [RECORDS, COUNTS, PROBES] {
             sites.create_topic(topic, PARTITIONS);
         }
@@ -76,7 +85,7 @@ impl Sites {
         self.run(async move { pair::create(&standby, &primary, link).await }).unwrap();
     }
 
-    fn bootstrap(&self, site: usize) -> Vec<String> {
+    pub(super) fn bootstrap(&self, site: usize) -> Vec<String> {
         self.clusters[site].addresses().into_iter().map(|(_, address)| address).collect()
     }
 
@@ -99,6 +108,10 @@ impl Sites {
         self.world().random() % limit
     }
 
+    pub(super) fn millis(&self, limit: u64) -> Duration {
+        Duration::from_millis(self.below(limit))
+    }
+
     pub(super) fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
         self.world().block_on(LIMIT, work).unwrap()
     }
@@ -119,6 +132,10 @@ impl Sites {
         let mut ledger = self.workload.ledger();
         if ledger.lost.is_none() && states.iter().all(|state| state.phase.accepts_writes()) {
             ledger.findings.report(TWO_WRITERS, format_args!("{states:?}"));
+        }
+        // The clients of `life` count as Weir's own, which a standby does not refer.
+        if let Some(site) = states.iter().position(|it| it.phase == Phase::Primary && ledger.lost.is_none()) {
+            self.life.topics.iter().for_each(|topic| topic.switch_to(site));
         }
         for (id, error) in self.clusters.iter().flat_map(Cluster::take_failed) {
             ledger.findings.report("a node failed", format_args!("{id}: {error}"));
@@ -145,7 +162,7 @@ impl Sites {
         }
     }
 
-    fn await_brokers(&self) {
+    pub(super) fn await_brokers(&self) {
         let is_complete = |cluster: &Cluster| {
             let image = cluster.committed().map(|committed| committed.image).unwrap_or_default();
             cluster.live_brokers().into_keys().filter(|id| image.cluster.is_active(*id)).count() == 3
@@ -179,11 +196,17 @@ impl Sites {
     }
 
     /// Stops the clients, and compares their ledger with the clusters.
-    pub(super) fn finish(self) -> Outcome {
+    pub(super) fn finish(mut self) -> Outcome {
         // A run that was cut short would seem to have lost and skipped records.
         if !self.has_failed() {
+            self.stop_life();
             self.compare();
         }
+        self.outcome()
+    }
+
+    pub(super) fn outcome(self) -> Outcome {
+        self.count_life();
         let findings = std::mem::take(&mut self.workload.ledger().findings);
         Outcome {
             trace: self.world().trace_hash(),
@@ -206,6 +229,7 @@ impl Sites {
         self.workload.ledger().is_stopped = true;
         self.pass(2 * SECOND);
         self.await_equal_clusters();
+        (0..2).for_each(|site| self.audit_life(site));
         let records = self.read(self.primary(), RECORDS);
         let counts = self.read(self.primary(), COUNTS);
         let saved = self.saved_values();

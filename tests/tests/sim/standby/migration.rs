@@ -1,0 +1,105 @@
+//! A mirror copies topics that change in every way, while nodes and the link fail. They live on after the cut-over.
+
+use admin::mirrors::cutover::{self, Options};
+use admin::wait_limit::WaitLimit;
+use metadata::ResourceType;
+use tests::sim::chaos::Outcome;
+use tests::sim::connections::Endpoints;
+use tests::sim::life::TOPICS;
+use tests::sim::tiered::requests;
+use tests::sim::{Broken, seeds};
+
+use super::faults::FAULTS;
+use super::ledger::STUCK;
+use super::life::Life;
+use super::sites::{SECOND, Sites};
+
+const MIRROR: &str = "old";
+const CUT_OVER: &str = "a cut-over succeeded";
+const FAULTS_BEFORE: usize = 5;
+const FAULTS_AFTER: usize = 2;
+/// A mirror finds a new topic or partition within some of these attempts.
+const ATTEMPTS_MAX: usize = 6;
+
+impl Sites {
+    /// With `restart`, it also follows a topic that is created again, or whose records expire before their copy.
+    fn create_mirror(&self) {
+        let (node, source) = (self.workload.connect(1).client.any(), self.bootstrap(0).join(","));
+        self.run(async move {
+            let configs = [
+                ("bootstrap.servers", source.as_str()),
+                ("on.divergence", "restart"),
+                ("topic.defaults", "source"),
+            ];
+            requests::configure(&node, (ResourceType::MIRROR.0, MIRROR), &configs).await.unwrap();
+        });
+    }
+
+    fn endure_faults(&self, count: usize) {
+        for _ in 0..count {
+            let fault = FAULTS[self.below(FAULTS.len() as u64) as usize];
+            tracing::info!(?fault, "injecting a fault");
+            self.inject(fault);
+            self.await_brokers();
+            self.pass(self.millis(3000));
+        }
+    }
+
+    fn cut_over(&self) {
+        let mut errors = Vec::new();
+        while errors.len() < ATTEMPTS_MAX {
+            let (client, source) = (self.admin(1), Some(self.admin(0)));
+            // A copy keeps its replicas when those of its source change.
+            let options = Options {
+                name: MIRROR.to_owned(),
+                source,
+                still_seconds: Some(1),
+                accepts_differences: true,
+                ..Options::default()
+            };
+            let limit = WaitLimit { timeout: Some(20 * SECOND) };
+            match self.run(async move { Box::pin(cutover::run(&client, limit, options)).await }) {
+                Ok(_) => return self.workload.ledger().findings.count(CUT_OVER),
+                Err(error) => errors.push(error.to_string()),
+            }
+            self.pass(3 * SECOND);
+        }
+        self.workload.ledger().findings.report(STUCK, format_args!("the cut-over: {errors:?}"));
+    }
+
+    /// Compares the copies with the models of their sources, and moves the clients to them.
+    fn move_life(&mut self) {
+        let endpoints = Endpoints::of(&self.clusters[1]);
+        let client = endpoints.connect().client;
+        for (topic, name) in std::mem::take(&mut self.life.topics).into_iter().zip(TOPICS) {
+            let (endpoints, client) = (endpoints.clone(), client.clone());
+            let copy = self.run(async move { topic.copy(name, endpoints, &client).await });
+            copy.allow_deleted_records();
+            self.life.topics.push(copy);
+        }
+        self.audit_life(0);
+        self.life = Life::start(std::mem::take(&mut self.life.topics), vec![client]);
+    }
+}
+
+fn migration(seed: u64, broken: Broken) -> Outcome {
+    // A mirror promises nothing about tombstones that its source keeps for less than two seconds.
+    let sites = Sites::start_apart(seed, Sites::layout(), broken);
+    let mut sites = sites.with_changed_life(|mix| mix.tombstone_ms = "2100");
+    sites.create_mirror();
+    sites.endure_faults(FAULTS_BEFORE);
+    sites.stop_life();
+    sites.cut_over();
+    if !sites.has_failed() {
+        sites.move_life();
+        sites.endure_faults(FAULTS_AFTER);
+        sites.stop_life();
+        sites.audit_life(0);
+    }
+    sites.outcome()
+}
+
+#[test]
+fn sim_a_migration_keeps_what_the_source_has_promised() {
+    seeds::check(migration, 16, &[CUT_OVER], 1);
+}
