@@ -4,12 +4,13 @@
 
 mod application;
 mod program;
+mod runbooks;
 mod sites;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use tests::process::{Node, runtimes, signal};
+use tests::process::{Node, runtimes};
 use tests::wait::LONG_WAIT;
 
 use application::Application;
@@ -130,12 +131,8 @@ fn clients_continue_after_a_failover_and_rejoin_saves_the_rest() {
     streams.iter().for_each(|streams| await_count(&sites, 0, streams));
     applications.iter().flat_map(Application::groups).for_each(|group| sites.await_copied_offsets(&group));
 
-    // The standby is frozen while clients write, read and commit more records.
-    sites.clusters[1].nodes.iter().for_each(|node| signal(node.pid(), "-STOP"));
-    await_progress(&applications, "freezing the standby", Instant::now());
+    sites.lose_first_cluster(&applications);
     let began = Instant::now();
-    sites.clusters[0].nodes.iter_mut().for_each(Node::kill);
-    sites.clusters[1].nodes.iter().for_each(|node| signal(node.pid(), "-CONT"));
     // Clients that arrive before the promotion must retry.
     sites.switch_name_to(1);
     sites.execute(1, "failover");

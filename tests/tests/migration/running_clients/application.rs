@@ -32,6 +32,16 @@ impl Application {
         protocols: &'static [&'static str],
     ) -> Application {
         sites.create_topic(topic);
+        Application::join(sites, library, topic, protocols)
+    }
+
+    /// Like `start`, for a topic that exists.
+    pub(super) fn join(
+        sites: &Sites,
+        library: &'static str,
+        topic: &'static str,
+        protocols: &'static [&'static str],
+    ) -> Application {
         let access = [sites.bootstrap.as_str(), sites.authorities.as_str(), USER, PASSWORD, topic];
         let mut command = runtimes::client(&format!("{library}-steady"), &access);
         Application { topic, protocols, program: Program::start(library, command.args(protocols)) }

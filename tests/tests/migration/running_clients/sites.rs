@@ -1,22 +1,23 @@
 //! A pair of secured clusters with equal node ids and separate authorities, and the bootstrap name of their clients.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use serde_json::Value;
 use tests::command::Arguments as _;
-use tests::process::{free_port, root, runtimes};
+use tests::process::{Node, free_port, root, runtimes, signal};
 use tests::relay::Relay;
 use tests::secured::Secured;
 use tests::wait::{WAIT, ensure};
 
-use super::application::PARTITIONS;
-use super::is_long;
+use super::application::{Application, PARTITIONS};
 use super::program::Program;
+use super::{await_progress, is_long};
 
 /// The user and its ACLs are created only in the first cluster.
 pub(super) const USER: &str = "app";
 pub(super) const PASSWORD: &str = "password-of-app";
-const MIRROR: &str = "pair";
+const MIRROR: &str = "dr";
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=3",
     "transaction.state.log.num.partitions=3",
@@ -47,8 +48,10 @@ fn write(cluster: &Secured, file: &str, text: &str) -> String {
 }
 
 impl Sites {
-    pub(super) fn start() -> Sites {
-        let clusters = [(); 2].map(|()| Secured::start(if is_long() { 3 } else { 1 }, SETTINGS));
+    /// Starts two clusters that know nothing of each other.
+    pub(super) fn start_apart(settings: &[&str]) -> Sites {
+        let settings = [SETTINGS, settings].concat();
+        let clusters = [(); 2].map(|()| Secured::start(if is_long() { 3 } else { 1 }, &settings));
         let authorities = clusters.each_ref().map(|cluster| read(cluster, "authority.pem")).concat();
         let port = free_port();
         let sites = Sites {
@@ -62,10 +65,31 @@ impl Sites {
             0,
             &format!("acl add --allow-principal User:{USER} --topic * --group * --transactional-id *"),
         );
+        sites
+    }
+
+    pub(super) fn start() -> Sites {
+        let sites = Sites::start_apart(&[]);
         let [from, back] = sites.clusters.each_ref().map(Secured::link_file);
         sites.clusters[1]
             .administer(&["mirror", "create", MIRROR, "--standby", "--from", &from, "--back", &back], "");
         sites
+    }
+
+    /// The path of a user's client settings. They trust both clusters.
+    pub(super) fn client_file(&self, site: usize, user: &str) -> String {
+        let cluster = &self.clusters[site];
+        let file = cluster.client_file(user, "SCRAM-SHA-512", user, PASSWORD);
+        let own = cluster.dir.join("authority.pem").display().to_string();
+        write(cluster, &file, &read(cluster, &file).replace(&own, &self.authorities))
+    }
+
+    /// Before that, the standby is frozen while clients write, read and commit more records.
+    pub(super) fn lose_first_cluster(&mut self, applications: &[Application]) {
+        self.clusters[1].nodes.iter().for_each(|node| signal(node.pid(), "-STOP"));
+        await_progress(applications, "freezing the standby", Instant::now());
+        self.clusters[0].nodes.iter_mut().for_each(Node::kill);
+        self.clusters[1].nodes.iter().for_each(|node| signal(node.pid(), "-CONT"));
     }
 
     pub(super) fn admin(&self, site: usize, line: &str) -> String {
