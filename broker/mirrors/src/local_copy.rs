@@ -15,11 +15,11 @@ use bytes::Bytes;
 use host::{DiskGone, Fs, OpenMode};
 use metadata::pair::Phase;
 use protocol::Str;
-use protocol::batch::{BatchError, TimestampType, batches, end_transaction_batch};
+use protocol::batch::{Batch, BatchError, TimestampType, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use replica::partition::{CopyStatus, LockedCopy, Partition};
 use settings::write_policy::CopyEnd;
-use storage::{Authority, LeaderBatch, Log, Origin};
+use storage::{AppendError, Authority, LeaderBatch, Log, LogConfig, Origin, Read, ReadLimits};
 
 /// Why records of the source were not appended to the copy.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum MirrorError {
     )]
     OldFormat { from: Offset },
     #[error("the source's records cannot be appended: {0}")]
-    Append(#[from] storage::AppendError),
+    Append(#[from] AppendError),
     #[error("the log cannot be written: {0}")]
     Io(#[from] std::io::Error),
     #[error(transparent)]
@@ -219,7 +219,11 @@ pub async fn copy_again(
 fn empty(fs: &Fs, copy: &mut LockedCopy<'_>, start: Offset) -> std::io::Result<()> {
     let is_deleted = start >= copy.log().log_end_offset();
     let authority = if is_deleted { Authority::LogStart } else { Authority::UncommittedTail };
-    copy.change(|log| log.truncate_fully_and_start_at(fs, start, authority))
+    let grace = copy.status.settings.purge_grace;
+    copy.change(|log| {
+        log.set_purge_grace(grace);
+        log.truncate_fully_and_start_at(fs, start, authority)
+    })
 }
 
 /// Deletes the records below the committed offset `start`, because the source has deleted them.
@@ -273,6 +277,8 @@ pub async fn end(partition: &Arc<Partition>, leader_epoch: i32, now_ms: i64) -> 
         let mut copy = of_job.lock_copy(leader_epoch).ok_or(MirrorError::Stale)?;
         let open = open_transactions(copy.log());
         append_markers(fs, &mut copy, &open, false, now_ms)?;
+        let (epoch, config) = (LeaderEpoch(leader_epoch), copy.status.settings.log);
+        copy.change(|log| end_with_batch(fs, log, epoch, now_ms, &config))?;
         assert!(open_transactions(copy.log()).is_empty(), "a copy ends without open transactions");
         copy.complete();
         Ok::<_, MirrorError>((copy.log().log_end_offset(), copy.status.settings.flush_on_acknowledge))
@@ -282,6 +288,24 @@ pub async fn end(partition: &Arc<Partition>, leader_epoch: i32, now_ms: i64) -> 
         partition.flush_to(end, true).await?;
     }
     Ok(end)
+}
+
+/// A cut can leave a log that ends with offsets that compaction has removed. No consumer would reach that end.
+fn end_with_batch(
+    fs: &Fs,
+    log: &mut Log,
+    epoch: LeaderEpoch,
+    now_ms: i64,
+    config: &LogConfig,
+) -> Result<(), AppendError> {
+    let end = log.log_end_offset();
+    let limits = ReadLimits { upper: end, bytes_max: 1, at_least_one: true };
+    if !matches!(log.read(fs, Offset(end.0 - 1), limits), Ok(Read::Local(slice)) if slice.region.is_none()) {
+        return Ok(());
+    }
+    let mut batch = Batch::empty(end.0..end.0 + 1);
+    batch.header.leader_epoch = epoch;
+    log.append_copied(fs, batch.to_bytes(), now_ms, config).map(drop)
 }
 
 /// Their producer ids and epochs.
@@ -343,42 +367,70 @@ mod tests {
 
     use host::sim::World;
     use protocol::batch::{BatchBuilder, BatchOptions};
-    use storage::{LogConfig, LogFiles};
+    use storage::LogFiles;
 
     use super::*;
 
-    #[test]
-    fn logs_diverge_where_the_copy_has_an_epoch_that_the_source_lacks() {
+    fn open(fs: &Fs, cleaned_to: i64) -> Log {
+        let files = LogFiles {
+            dir: Path::new("/d/t-0").to_owned(),
+            topic_id: None,
+            recovery_point: cleaned_to,
+            log_start_offset: 0,
+            cleaned_to,
+            high_watermark: 0,
+            is_foreign: false,
+            clean: false,
+        };
+        Log::open(fs, &files, &LogConfig::default(), 0).expect("a log")
+    }
+
+    /// Each batch has a base offset, a number of records and an epoch.
+    fn with_log(batches: &'static [(i64, usize, i32)], check: fn(&Fs, &mut Log)) {
         let world = World::new(1);
         let host = world.node("a").host();
-        let run = async move {
-            let disk = host.disk(Path::new("/d"));
-            let parted = disk.run(|fs| {
-                let files = LogFiles {
-                    dir: Path::new("/d/t-0").to_owned(),
-                    topic_id: None,
-                    recovery_point: 0,
-                    log_start_offset: 0,
-                    cleaned_to: 0,
-                    high_watermark: 0,
-                    is_foreign: false,
-                    clean: false,
-                };
-                let config = LogConfig::default();
-                let mut log = Log::open(fs, &files, &config, 0).expect("a new log");
-                for (base, count, epoch) in [(0, 20, 0), (20, 30, 3)] {
-                    let (base_offset, leader_epoch) = (Offset(base), LeaderEpoch(epoch));
-                    let options = BatchOptions { base_offset, leader_epoch, ..Default::default() };
-                    let mut batch = BatchBuilder::new(options);
-                    for _ in 0..count {
-                        batch.append(7, None, Some(b"v"), &[]);
-                    }
-                    log.append_copied(fs, batch.finish().to_bytes(), 0, &config).expect("appended");
+        let job = move |fs: &Fs| {
+            // Each batch begins a segment.
+            let config = LogConfig { segment_bytes: 1, ..LogConfig::default() };
+            let mut log = open(fs, 0);
+            for &(base, count, epoch) in batches {
+                let (base_offset, leader_epoch) = (Offset(base), LeaderEpoch(epoch));
+                let mut batch =
+                    BatchBuilder::new(BatchOptions { base_offset, leader_epoch, ..Default::default() });
+                for _ in 0..count {
+                    batch.append(7, None, Some(b"v"), &[]);
                 }
-                [(1, 60), (0, 10), (3, 40)].map(|(epoch, end)| common_end(&log, (epoch, Offset(end))).0)
-            });
-            assert_eq!(parted.await.expect("a disk"), [20, 10, 40]);
+                log.append_copied(fs, batch.finish().to_bytes(), 0, &config).expect("appended");
+            }
+            check(fs, &mut log);
         };
+        let run = async move { host.disk(Path::new("/d")).run(job).await.expect("a disk") };
         world.block_on(std::time::Duration::from_secs(60), run).expect("it ends");
+    }
+
+    #[test]
+    fn logs_diverge_where_the_copy_has_an_epoch_that_the_source_lacks() {
+        with_log(&[(0, 20, 0), (20, 30, 3)], |_, log| {
+            let parted =
+                [(1, 60), (0, 10), (3, 40)].map(|(epoch, end)| common_end(log, (epoch, Offset(end))).0);
+            assert_eq!(parted, [20, 10, 40]);
+        });
+    }
+
+    #[test]
+    fn a_log_that_was_cut_after_a_gap_gets_one_batch_at_its_end() {
+        with_log(&[(0, 20, 0), (20, 11, 0), (31, 5, 0)], |fs, log| {
+            let end_after = |log: &mut Log| {
+                end_with_batch(fs, log, LeaderEpoch(1), 0, &LogConfig::default()).expect("appended");
+                log.log_end_offset().0
+            };
+            assert_eq!(end_after(log), 36);
+            log.truncate_to(fs, Offset(32), Authority::Operator).expect("cut");
+            // As if compaction had removed all records of the second segment.
+            let emptied = log.dir().join(format!("{:020}.log", 20));
+            fs.atomic_write(&emptied, &[]).expect("written");
+            let log = &mut open(fs, 31);
+            assert_eq!([end_after(log), end_after(log)], [32, 32]);
+        });
     }
 }

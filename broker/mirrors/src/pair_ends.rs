@@ -60,7 +60,7 @@ impl Mirrors {
     fn wait_of(&self, partition: &Partition) -> Option<String> {
         match self.progress(partition.id).map(|progress| (progress.state, progress.source_end.0)) {
             Some((CopyState::Copying, 0..)) => None,
-            Some((CopyState::Waiting(why), _)) => Some(why),
+            Some((CopyState::Waiting(why) | CopyState::Diverged(why), _)) => Some(why),
             _ => Some("it was not compared with the primary yet".to_owned()),
         }
     }

@@ -24,6 +24,8 @@ use crate::write_policy::WritePolicy;
 
 /// A lag that no record reaches, and that cannot overflow.
 const ENDLESS_LAG_MS: i64 = 1 << 50;
+/// Kafka's default limit on the duration of a transaction.
+const STANDBY_LAG_MS: i64 = 15 * 60 * 1000;
 
 /// The effective settings of a topic on this broker.
 #[derive(Clone, Debug)]
@@ -207,7 +209,7 @@ impl<'a> TopicLookup<'a> {
                 min_ms: self
                     .long("min.compaction.lag.ms")
                     .max(backup.map_or(0, LogBackup::compaction_lag_ms))
-                    .max(if self.may_have_unsaved_records() { ENDLESS_LAG_MS } else { 0 }),
+                    .max(self.pair_compaction_lag_ms(topic)),
                 max_ms: self.long("max.compaction.lag.ms"),
             },
             delete_retention_ms: self.long("delete.retention.ms"),
@@ -231,6 +233,16 @@ impl<'a> TopicLookup<'a> {
             purge_grace: Mirror::purge_grace(self.image, topic).unwrap_or_default(),
             validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
             log: self.log(),
+        }
+    }
+
+    /// A fail-over may undo the last transactions of a copy, so they must not have replaced earlier values.
+    fn pair_compaction_lag_ms(&self, topic: &str) -> i64 {
+        let is_copy = self.image.configs.pair().is_some() && Mirror::of_topic(self.image, topic).is_some();
+        match self.may_have_unsaved_records() {
+            true => ENDLESS_LAG_MS,
+            false if is_copy => STANDBY_LAG_MS.min(self.long("max.compaction.lag.ms")),
+            false => 0,
         }
     }
 

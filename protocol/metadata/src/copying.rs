@@ -124,7 +124,7 @@ pub fn quotas_in(entries: Vec<DescribedQuotas>) -> Quotas {
 }
 
 /// Such as `user ann and client-id <default>`.
-pub fn entity_in_words(entity: &Entity) -> String {
+pub fn entity_label(entity: &Entity) -> String {
     let parts =
         entity.iter().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
     Vec::from_iter(parts).join(" and ")

@@ -54,7 +54,7 @@ impl Log {
             self.roll(fs)?;
         }
         let to = create_stray(fs, &self.dir, self.log_start_offset..start)?;
-        Purge::mark(fs, &to, self.purge_grace)?;
+        Purge::mark(fs, &to, self.purge_grace, self.log_start_offset)?;
         if self.segment_of(start) == last.segment {
             let segment = &mut self.segments[last.segment];
             let (base_offset, position) = match first.segment == last.segment {

@@ -157,7 +157,7 @@ impl Log {
         self.rebuild_producers(fs, i64::MAX)
     }
 
-    /// Removes all data and restarts the log at `start`.
+    /// Removes all data and restarts the log at `start`. A log start beyond the end is a purge.
     ///
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
@@ -167,6 +167,9 @@ impl Log {
         start: Offset,
         authority: Authority,
     ) -> io::Result<()> {
+        if authority == Authority::LogStart && start.0 >= self.log_end_offset && !self.purge_grace.is_zero() {
+            self.advance_log_start(fs, self.log_end_offset(), authority)?;
+        }
         self.guarded(|log| {
             let fate = log.fate_from(fs, log.local_log_start_offset, authority)?;
             log.begin_cut(fs, start.0)?;

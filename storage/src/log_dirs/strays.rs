@@ -23,7 +23,7 @@ pub struct StoredLog {
     pub is_stray: bool,
 }
 
-/// The file in a stray log that has purged records. It contains the grace period in milliseconds.
+/// The file in a stray log that has purged records. It contains the grace period in milliseconds and the first offset.
 const PURGE_MARK: &str = "purged";
 
 /// When the records of a stray log were purged, and how long they stay.
@@ -31,18 +31,22 @@ const PURGE_MARK: &str = "purged";
 pub struct Purge {
     pub time_ms: i64,
     pub grace_ms: i64,
+    /// The first segment can have earlier records, which were deleted before.
+    pub start_offset: i64,
 }
 
 impl Purge {
-    pub(crate) fn mark(fs: &Fs, stray: &Path, grace: Duration) -> io::Result<()> {
-        fs.atomic_write(&stray.join(PURGE_MARK), grace.as_millis().to_string().as_bytes())
+    pub(crate) fn mark(fs: &Fs, stray: &Path, grace: Duration, start_offset: i64) -> io::Result<()> {
+        fs.atomic_write(&stray.join(PURGE_MARK), format!("{} {start_offset}", grace.as_millis()).as_bytes())
     }
 
     /// None for every other stray log.
     pub fn of(fs: &Fs, stray: &Path) -> Option<Purge> {
         let mark = fs.open(&stray.join(PURGE_MARK), OpenMode::Read).ok()?;
-        let grace_ms = String::from_utf8(mark.read_to_end().ok()?).ok()?.parse().ok()?;
-        Some(Purge { time_ms: mark.modified_ms().ok()?, grace_ms })
+        let text = String::from_utf8(mark.read_to_end().ok()?).ok()?;
+        let mut numbers = text.split(' ').map_while(|number| number.parse().ok());
+        let (grace_ms, start_offset) = (numbers.next()?, numbers.next().unwrap_or(0));
+        Some(Purge { time_ms: mark.modified_ms().ok()?, grace_ms, start_offset })
     }
 }
 

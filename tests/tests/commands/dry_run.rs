@@ -78,6 +78,8 @@ fn topics_groups_and_settings_are_unchanged() {
          security init keys",
     );
     assert!(!node.dir.path().join("keys/ann.pem").exists());
+    run("storage format -t id --check --set log.dirs=checked").out();
+    assert!(!node.dir.path().join("checked").exists());
     run("cluster maintenance 1 --for 1h --dry-run").out();
     assert_eq!(weir_json(&node.bootstrap(), "cluster balancer")["maintenance"], serde_json::json!([]));
 }

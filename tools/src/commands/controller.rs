@@ -27,7 +27,7 @@ pub async fn run(client: Client, command: ControllerCommand) -> Result<Output, S
         }
         ControllerCommand::Remove { id, directory_id } => remove(&client, id, directory_id).await,
         ControllerCommand::ForceQuorum { server, execute, .. } => {
-            force_quorum::run(&client.host, &server, execute).await
+            force_quorum::run(&client.host, &server, execute && !server.check).await
         }
         ControllerCommand::Unregister { id } => unregister(&client, id).await,
     }

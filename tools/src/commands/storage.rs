@@ -27,7 +27,7 @@ pub async fn run(client: Client, command: StorageCommand) -> Result<Output, Stri
             let first = First::new(&host, &plan, &first_voters(first), &add_scram)
                 .map_err(|error| error.to_string())?;
             let mut output = Output::new(&["formatted", "directory_id"]);
-            if client.is_dry_run {
+            if client.is_dry_run || server.check {
                 let new = format::unformatted(&host, &plan, cluster_id.as_str(), ignore_formatted).await;
                 for dir in new.map_err(|error| error.to_string())? {
                     output.row(vec![dir.display().to_string().into(), serde_json::Value::Null]);

@@ -160,7 +160,8 @@ async fn settings_of_broker(client: &Client, id: i32) -> Result<Table, AdminErro
     let result = configs::describe_configs(client, &broker, &[]).await?.pop().unwrap_or_default();
     check("this needs DESCRIBE_CONFIGS on the cluster", result.error_code, None)?;
     let public = result.configs.into_iter().filter(|it| !it.is_sensitive);
-    Ok(public.map(|it| (it.name, it.value.unwrap_or_default())).collect())
+    // A broker's own `broker_settings` has this text for a setting without a value.
+    Ok(public.map(|it| (it.name, it.value.unwrap_or_else(|| "null".into()))).collect())
 }
 
 async fn add_offsets(client: &Client, partitions: &[NamedPartition], found: &mut Description) {
@@ -189,7 +190,7 @@ pub fn acl_table<'a>(all: impl Iterator<Item = &'a Acl>) -> Table {
 }
 
 pub fn quota_table(all: &Quotas) -> Table {
-    let name = |(entity, name): &copying::QuotaKey| format!("{name} of {}", copying::entity_in_words(entity));
+    let name = |(entity, name): &copying::QuotaKey| format!("{name} of {}", copying::entity_label(entity));
     table(all.iter().map(|(key, limit)| (name(key), limit)))
 }
 

@@ -52,7 +52,7 @@ impl Topic {
         self.model.lock().doubt_deletions();
     }
 
-    /// Continues with what a promoted standby has. The operations must be paused, and nobody has written there yet.
+    /// Continues with what a promoted standby has. The operations must be paused, and no client has written there yet.
     pub async fn fail_over(&self, site: usize) {
         self.model.lock().lose_site(self.site.load(Ordering::Relaxed));
         let there = Topic { site: Arc::new(site.into()), ..self.connect() };

@@ -120,6 +120,11 @@ fn the_runbook_of_a_migration_moves_an_application_and_rolls_it_back() {
 
     sites.switch_name_to(1);
     drop(start_application(&sites));
+    // The killed consumer stays a member at the source until its session ends.
+    LONG_WAIT.every_ms(500).until("the group at the source is empty", || {
+        let groups = sites.admin(0, "group list");
+        ensure(groups.lines().any(|it| it.contains("orders-classic") && it.contains("Empty")), groups)
+    });
     terminal.run(&line(MIGRATION, "weir mirror rollback old"));
     let returned = sites.records(0, TOPIC);
     assert!(returned.len() > copied.len() && returned == sites.records(1, TOPIC));

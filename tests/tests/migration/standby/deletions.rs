@@ -211,4 +211,14 @@ fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
     WAIT.until("the purge is kept", || west.run("storage stray list").contains("purged"));
     assert_eq!(adopt("deleted", 8), ["a", "b", "c"]);
     assert_eq!(values(&west, "t"), ["d"]);
+
+    // This purge goes beyond the end of the copy, and its topic is deleted too.
+    west.run("mirror pause dr");
+    east.run("produce t -p 0 -v e");
+    east.run("topic delete-records t -p 0 --before latest");
+    west.run("mirror resume dr");
+    west.cli.await_rows("topic offsets t", &["offsets"], &json!([[0], [0]]));
+    east.run("topic delete t");
+    WAIT.until("the topic is deleted", || west.cli.run("topic describe t").code != 0);
+    assert_eq!(adopt("overtaken", 9), ["d"]);
 }

@@ -60,7 +60,8 @@ fn missing_and_damaged_objects_are_reported_and_the_other_records_are_restored()
     site.cli.assert_fails("cluster restore --dry-run", "the objects of offsets 1 to 1, 4 to 4 are missing");
     site.cli.assert_fails("cluster restore --dry-run", "the checksum of offsets 2 to 2 is wrong");
     plant(&path(2, "log"), &intact);
-    let output = site.cli.run("cluster restore");
+    site.cli.assert_fails("cluster restore", "the bucket has lost records of these topics: t;");
+    let output = site.cli.run("cluster restore --accept-differences");
     assert!(
         output.code == 0 && output.err.contains("has a gap") && output.err.contains("was lost: billing."),
         "{output:?}"
@@ -71,7 +72,7 @@ fn missing_and_damaged_objects_are_reported_and_the_other_records_are_restored()
     let id = site.cli.rows("topic list", &["id"]);
     let copy = site.dir.join(format!("topics/{}/0/{}.log", id[0][0].as_str().unwrap(), segments[2].name));
     std::fs::remove_file(&copy).unwrap();
-    site.weir("cluster restore");
+    site.weir("cluster restore --accept-differences");
     assert_eq!(std::fs::read(copy).unwrap(), intact);
 }
 

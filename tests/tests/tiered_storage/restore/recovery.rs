@@ -271,22 +271,31 @@ fn a_backup_whose_manifest_was_deleted_is_copied_again() {
 #[test]
 fn a_restore_keeps_inherited_settings_and_fails_for_a_difference_that_is_a_risk() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost =
-        Site::start(1, bucket.path(), &[CLUSTER_ID, "log.retention.hours=-1", "message.max.bytes=5000000"]);
+    let settings = [
+        CLUSTER_ID,
+        "log.retention.hours=-1",
+        "message.max.bytes=5000000",
+        "offsets.topic.replication.factor=2",
+    ];
+    let lost = Site::start(2, bucket.path(), &settings);
     lost.create_filled("t");
     lost.wait_for_backup(1, 0);
     drop(lost);
 
-    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID, "log.roll.ms=7654321"]);
+    let settings = [OTHER_CLUSTER_ID, "log.roll.ms=7654321", "offsets.topic.replication.factor=1"];
+    let site = Site::start(2, bucket.path(), &settings);
     site.weir("config set broker default message.max.bytes=2000000");
     let output = site.cli.run("cluster restore");
-    let said = [
-        "max.message.bytes of topic t is 5000000 in the backup",
-        "keeps consumers and producers out",
-        "7654321",
-    ];
+    let said =
+        ["of topic __consumer_offsets is 2 in the backup", "keeps consumers and producers out", "7654321"];
     assert!(output.code == 1 && said.iter().all(|text| output.err.contains(text)), "{output:?}");
-    assert_eq!(site.cli.rows("config describe topic t -c retention.ms", &["value"]), json!([["-1"]]));
+    assert!(!output.err.contains("null"), "{output:?}");
+    for (name, value) in [("retention.ms", "-1"), ("max.message.bytes", "5000000")] {
+        assert_eq!(
+            site.cli.rows(&format!("config describe topic t -c {name}"), &["value"]),
+            json!([[value]])
+        );
+    }
     site.weir("cluster restore --accept-differences");
     assert_eq!(site.records("t", "-p 0").len(), 3);
 }

@@ -79,7 +79,7 @@ async fn take_over_quotas(
     }
     for (key @ (entity, name), limit) in &changes {
         let (limit, change) = limit.map_or_else(|| (here[key], "removed"), |limit| (limit, "added"));
-        let what = format!("{name}={limit} of {}", copying::entity_in_words(entity));
+        let what = format!("{name}={limit} of {}", copying::entity_label(entity));
         output.row(vec!["quota".into(), what.into(), change.into()]);
     }
     Ok(())

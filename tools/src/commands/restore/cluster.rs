@@ -43,6 +43,8 @@ struct Content {
     point: Option<(i64, BTreeMap<String, Vec<Plan>>)>,
 }
 
+const COUNTED: [&str; 5] = ["groups", "acls", "quotas", "users", "deliveries"];
+
 pub(crate) async fn run(
     client: &Client,
     wait_limit: WaitLimit,
@@ -90,8 +92,9 @@ pub(crate) async fn run(
         }
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut required).await;
+        let (state, incomplete) = (&backup.state, content.incomplete_topics(&wanted, &results));
         let expected =
-            Expected { state: &backup.state, topics: restored, groups: &offsets, users: &saved_users };
+            Expected { state, topics: restored, groups: &offsets, users: &saved_users, incomplete };
         comparison::check(&destination, &expected, args.accept_differences, &mut required).await;
         let has_topics = results.iter().all(Result::is_ok);
         admission::finish(&destination, is_closed, (required, has_topics), &mut remarks).await;
@@ -99,14 +102,9 @@ pub(crate) async fn run(
     content.note_losses(&destination, (&wanted, &results), args.dry_run, &mut remarks).await;
     let until = report::until(results.iter().flatten().flat_map(|topic| &topic.receipts));
     let mut facts = content.origin();
-    facts.extend([
-        ("restored_until", time_ms.map_or(until, |time_ms| in_utc(time_ms).into())),
-        ("groups", group_count.into()),
-        ("acls", access.acls.len().into()),
-        ("quotas", access.quotas.len().into()),
-        ("users", user_count.into()),
-        ("deliveries", delivery_count.into()),
-    ]);
+    facts.push(("restored_until", time_ms.map_or(until, |time_ms| in_utc(time_ms).into())));
+    let counts = [group_count, access.acls.len(), access.quotas.len(), user_count, delivery_count];
+    facts.extend(COUNTED.into_iter().zip(counts.map(Into::into)));
     if content.is_own && time_ms.is_none() {
         facts.push(("latest_point", point::check_latest(&destination, lineage, &args, &mut remarks).await?));
     }
@@ -242,8 +240,8 @@ impl Content {
         for error in &self.groups.errors {
             remarks.failure(format!("some group offsets are missing: {error}"));
         }
-        if self.point.is_none() {
-            self.note_lost_partitions(wanted, results, is_dry_run, remarks);
+        for (_, text) in self.lost_ends(wanted, results) {
+            report::flaw(remarks, is_dry_run, text);
         }
         if self.point.is_none() && !self.is_own {
             self.note_inconsistencies(wanted, results, remarks);
@@ -252,16 +250,31 @@ impl Content {
         self.note_other_topics(destination, remarks).await;
     }
 
-    /// A partition without any object looks like one that never had records, except in the progress of the brokers. The
-    /// same holds for the records of the newest bundle.
-    fn note_lost_partitions(
+    /// A point in time needs all its objects, unless the user ignores their topic.
+    fn incomplete_topics<'a>(
         &self,
-        wanted: &[Wanted],
+        wanted: &'a [Wanted],
         results: &[Result<Restored, String>],
-        is_dry_run: bool,
-        remarks: &mut Remarks,
-    ) {
-        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_in_bucket()) {
+    ) -> BTreeSet<&'a str> {
+        let has_gap = |restored: &Restored| restored.receipts.iter().any(|it| !it.gaps.is_empty());
+        let with_gaps = wanted
+            .iter()
+            .zip(results)
+            .filter(|(_, it)| self.point.is_none() && it.as_ref().is_ok_and(has_gap));
+        let without_ends = self.lost_ends(wanted, results).into_iter().map(|(name, _)| name);
+        with_gaps.map(|(topic, _)| topic.name.as_str()).chain(without_ends).collect()
+    }
+
+    /// Returns topics, with what they lack. A partition without any object looks like one that never had records, except
+    /// in the progress of the brokers. The same holds for the records of the newest bundle.
+    fn lost_ends<'a>(
+        &self,
+        wanted: &'a [Wanted],
+        results: &[Result<Restored, String>],
+    ) -> Vec<(&'a str, String)> {
+        let mut lost = Vec::new();
+        let is_checked = |topic: &Wanted| self.point.is_none() && topic.is_in_bucket();
+        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| is_checked(topic)) {
             let receipts = restored.iter().flat_map(|restored| &restored.receipts).zip(0..);
             for (receipt, partition) in receipts.filter(|(receipt, _)| receipt.gaps.is_empty()) {
                 let (name, from) = (&topic.name, receipt.source_end.unwrap_or(i64::MAX));
@@ -275,9 +288,10 @@ impl Content {
                     ),
                     _ => continue,
                 };
-                report::flaw(remarks, is_dry_run, text);
+                lost.push((name.as_str(), text));
             }
         }
+        lost
     }
 
     /// Partitions end at different times. Names the groups whose offsets are later than the earliest end.

@@ -10,7 +10,7 @@ use protocol::Str;
 use tiered::backup::{ClusterState, SavedGroup, SavedUser};
 
 use super::topics::{Restored, Wanted};
-use super::{Destination, access, groups};
+use super::{Destination, access, groups, report};
 
 /// What a restore has tried to bring back.
 pub(super) struct Expected<'a> {
@@ -18,6 +18,8 @@ pub(super) struct Expected<'a> {
     pub(super) topics: (&'a [Wanted], &'a [Result<Restored, String>]),
     pub(super) groups: &'a BTreeMap<String, SavedGroup>,
     pub(super) users: &'a [SavedUser],
+    /// The topics that lack records because objects are missing.
+    pub(super) incomplete: BTreeSet<&'a str>,
 }
 
 /// A difference is a failure if it puts something at risk, unless the user accepts that.
@@ -27,12 +29,19 @@ pub(super) async fn check(
     accepts_differences: bool,
     remarks: &mut Remarks,
 ) {
-    let found = match compare(destination, expected).boxed().await {
-        Ok(found) => found,
-        Err(why) => return remarks.note(format!("the cluster was not compared with its backup: {why}")),
-    };
-    remarks.notes.extend(found.notes(Sides::RESTORE));
-    for text in found.failures(Sides::RESTORE) {
+    let mut failures = Vec::new();
+    match compare(destination, expected).boxed().await {
+        Ok(found) => {
+            remarks.notes.extend(found.notes(Sides::RESTORE));
+            failures.extend(found.failures(Sides::RESTORE));
+        }
+        Err(why) => remarks.note(format!("the cluster was not compared with its backup: {why}")),
+    }
+    if !expected.incomplete.is_empty() {
+        let names = report::some_of(&expected.incomplete);
+        failures.push(format!("the bucket has lost records of these topics: {names}"));
+    }
+    for text in failures {
         match accepts_differences {
             true => remarks.note(text),
             false => remarks.failure(format!("{text}; correct this, or add --accept-differences")),
@@ -41,14 +50,15 @@ pub(super) async fn check(
 }
 
 async fn compare(destination: &Destination, expected: &Expected<'_>) -> Result<Comparison, String> {
-    let backup = expected.description()?;
+    let mut backup = expected.description()?;
     let topics: BTreeSet<Str> = expected.restored().map(|(topic, _)| topic.name.as_str().into()).collect();
     let has_group = |group: &str| expected.has_group(group);
     let scope = Scope { topics: &topics, has_contents: true, groups: Some(&has_group) };
-    let mut found = Comparison::of(&backup, &comparison::describe(&destination.client, scope).await?);
-    // The new cluster may have more than the backup.
-    found.differences.retain(|it| it.source.is_some());
-    Ok(found)
+    let here = comparison::describe(&destination.client, scope).await?;
+    // A backup does not have the replicas of the internal topics, but the settings for them.
+    backup.brokers = here.brokers;
+    backup.insert_internal_topics(|_| None);
+    Ok(Comparison::of(&backup, &here))
 }
 
 impl Expected<'_> {

@@ -21,8 +21,6 @@ use super::{Destination, is_restored, report, to_message};
 use crate::progress::Progress;
 
 pub(super) const RESTORED_FROM: &str = "weir.remote.restored.from";
-/// Kafka's `ConfigSource` of a value in a config file, and of a built-in default.
-const FILE_SOURCES: [i8; 2] = [4, 5];
 const TOPICS_AT_ONCE: usize = 4;
 const PARTITIONS_AT_ONCE: usize = 8;
 
@@ -83,14 +81,13 @@ impl Wanted {
         configs
     }
 
-    /// Returns the id of the new topic. It gets a former default if that of the config files here would put it at risk.
+    /// Returns the id of the new topic. It gets a former default if the default here would put it at risk.
     async fn create(&self, destination: &Destination, only_validates: bool) -> Result<Uuid, String> {
         let own = self.new_configs();
         let mut configs: Vec<_> = own.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let (client, size) = (&destination.client, (self.partitions, self.replicas_in(destination)));
         let effective = topics::create_or_validate(client, &self.name, size, &configs, true).await?.configs;
-        let of_files = effective.iter().flatten().filter(|it| FILE_SOURCES.contains(&it.config_source));
-        for here in of_files {
+        for here in effective.iter().flatten().filter(|it| !own.contains_key(it.name.as_str())) {
             let former = self.inherited.get_key_value(here.name.as_str());
             let value = here.value.as_deref().unwrap_or_default();
             let safer = former.filter(|(name, former)| risk_of_setting(name, former, value).is_some());

@@ -155,7 +155,7 @@ pub(super) async fn run(host: &Host, args: RebuildArgs) -> Result<Output, String
         topic_ids: args.topic_id.iter().map(topic_id).collect::<Result<_, _>>()?,
         scram_users: args.add_scram,
         replace: args.replace,
-        execute: args.execute,
+        execute: args.execute && !args.server.check,
     };
     let rebuilt = node.rebuild(&options).await?;
     let mut output = table(&rebuilt.topics);
@@ -173,7 +173,7 @@ pub(super) async fn run(host: &Host, args: RebuildArgs) -> Result<Output, String
     if let Some(path) = &rebuilt.former_store {
         output.note(format!("The former metadata is in {}.", path.display()));
     }
-    output.note(match (&rebuilt.obstacle, args.execute) {
+    output.note(match (&rebuilt.obstacle, args.execute && !args.server.check) {
         (None, true) if args.logs.is_empty() => "Start the node.",
         (None, true) => "Start the nodes when this command has run on all of them.",
         (None, false) => "Nothing was changed. Add --execute to rebuild the metadata.",

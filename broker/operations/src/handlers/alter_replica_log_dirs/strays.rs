@@ -13,7 +13,7 @@ use replica::disks::log_dirs::Dir;
 use replica::partition::{Partition, Role};
 use replica::replication::replicas::Adoption;
 use replica::replication::{deleted_files, isr_changes};
-use storage::{Authority, LogDir};
+use storage::{Authority, LogDir, Purge};
 use tokio::sync::oneshot;
 
 use crate::server::BrokerServer;
@@ -108,14 +108,15 @@ async fn adopt(
     id: PartitionId,
 ) -> Result<(), Refusal> {
     let path = stray.clone();
-    let summary = dir.disk.read_slow(move |fs| LogDir::summarize(fs, &path)).await;
-    let summary = summary.map_err(disk_error)?.map_err(disk_error)?;
+    let found = dir.disk.read_slow(move |fs| (LogDir::summarize(fs, &path), Purge::of(fs, &path))).await;
+    let (summary, purge) = found.map_err(disk_error)?;
+    let summary = summary.map_err(disk_error)?;
     let replica = adopting_replica(broker, id)?;
     let leader_epoch = summary.last_epoch.max(replica.leader_epoch()).saturating_add(1);
     let (done, result) = oneshot::channel();
     let image = broker.metadata.applied();
-    let deleted_below =
-        summary.topic_id.map_or(0, |former| deletions::start_offset(&image, former, id.partition));
+    let start_of_topic = |former| deletions::start_offset(&image, former, id.partition);
+    let deleted_below = purge.map(|it| it.start_offset).or(summary.topic_id.map(start_of_topic)).unwrap_or(0);
     let offsets = deleted_below.min(summary.end_offset).max(summary.start_offset)..summary.end_offset;
     let adoption = Adoption { dir: Arc::clone(dir), stray, offsets, leader_epoch, done };
     if !broker.replicas.adoptions.request(id, adoption) {

@@ -58,7 +58,7 @@ fn expired_purges(strays: &[Counted], now_ms: i64, needs_space: bool) -> Vec<Una
     for purges in by_partition.into_values() {
         let largest = purges.iter().map(|(stray, purge)| (stray.bytes, purge.time_ms)).max();
         let newest = purges.iter().map(|(_, purge)| purge.time_ms).max();
-        for (stray, Purge { time_ms, grace_ms }) in purges {
+        for (stray, Purge { time_ms, grace_ms, .. }) in purges {
             let is_wanted = Some((stray.bytes, time_ms)) == largest || Some(time_ms) == newest;
             let kept_ms = if is_wanted && !needs_space { grace_ms.max(PURGE_MS_MAX) } else { PURGE_MS_MAX };
             expired.extend((now_ms.saturating_sub(time_ms) >= kept_ms).then(|| stray.log.clone()));
@@ -165,7 +165,7 @@ mod tests {
             log: UnassignedLog { path: name.into(), topic: "t".to_owned(), partition: 0 },
             topic_id: Some(Uuid(1)),
             bytes,
-            purge: time_ms.map(|time_ms| Purge { time_ms, grace_ms: 100_000 }),
+            purge: time_ms.map(|time_ms| Purge { time_ms, grace_ms: 100_000, start_offset: 0 }),
         };
         let strays =
             [("large", 9, Some(0)), ("small", 5, Some(1)), ("new", 1, Some(30_000)), ("other", 1, None)];

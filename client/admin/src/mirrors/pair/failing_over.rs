@@ -164,5 +164,5 @@ pub(in crate::mirrors) async fn cut_copies(
     cuts: Vec<Cut>,
     deadline: &Deadline,
 ) -> Result<(), AdminError> {
-    Side::own(client).until(Call::Cut(cuts), own, deadline, |it| it.obstacle.clone()).await.map(drop)
+    Side::own(client).until(Call::Cut(cuts.clone()), own, deadline, |it| it.uncut(&cuts)).await.map(drop)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata::pair::Pair;
-use metadata::pair::calls::{Failure, Report, TopicEnds};
+use metadata::pair::calls::{Cut, Failure, Report, TopicEnds};
 use protocol::Str;
 use wire::client::NamedPartition;
 
@@ -60,6 +60,22 @@ impl Progress {
         self.obstacle.clone().or_else(|| self.offline())
     }
 
+    /// Why the cuts are not all done. Only a leader cuts, so no broker reports an obstacle for a partition without one.
+    pub(super) fn uncut(&self, cuts: &[Cut]) -> Option<String> {
+        let is_done = |cut: &Cut| {
+            let mut ends = self
+                .topics
+                .values()
+                .filter(|it| it.name == cut.topic)
+                .filter_map(|it| it.ends.get(&cut.partition));
+            ends.any(|end| *end < cut.end)
+        };
+        let waiting = cuts.iter().find(|cut| !is_done(cut));
+        self.obstacle
+            .clone()
+            .or_else(|| waiting.map(|it| format!("{}-{} is not cut yet", it.topic, it.partition)))
+    }
+
     /// Why a copy of this standby is not known to follow the primary.
     pub(super) fn waiting(&self) -> Option<String> {
         self.topics.values().find_map(|topic| topic.waiting.values().next().cloned())
@@ -75,20 +91,26 @@ impl Progress {
         partitions
     }
 
-    /// The first partition of the primary that this standby does not copy, or whose two ends `is_enough` rejects.
     pub(super) fn difference(&self, primary: &Progress, is_enough: fn(&i64, &i64) -> bool) -> Option<String> {
-        self.unfinished().or_else(|| {
-            primary.topics.iter().find_map(|(id, source)| {
-                let name = &source.name;
-                match self.topics.get(id).filter(|topic| topic.is_copy) {
-                    Some(copy) if source.is_paired && copy.is_paired => difference(copy, source, is_enough),
-                    Some(_) => Some(format!(
-                        "topic {name} is copied, but the settings topics and topics.exclude do not select it in both \
-                         clusters"
-                    )),
-                    None => source.is_paired.then(|| format!("topic {name} is not copied")),
-                }
-            })
+        self.unfinished().or_else(|| self.topic_difference(primary, is_enough))
+    }
+
+    /// The first partition of the primary that this standby does not copy, or whose two ends `is_enough` rejects.
+    pub(super) fn topic_difference(
+        &self,
+        primary: &Progress,
+        is_enough: fn(&i64, &i64) -> bool,
+    ) -> Option<String> {
+        primary.topics.iter().find_map(|(id, source)| {
+            let name = &source.name;
+            match self.topics.get(id).filter(|topic| topic.is_copy) {
+                Some(copy) if source.is_paired && copy.is_paired => difference(copy, source, is_enough),
+                Some(_) => Some(format!(
+                    "topic {name} is copied, but the settings topics and topics.exclude do not select it in both \
+                     clusters"
+                )),
+                None => source.is_paired.then(|| format!("topic {name} is not copied")),
+            }
         })
     }
 
@@ -149,5 +171,21 @@ mod tests {
         let mut waiting = report("a", &[(0, 5), (1, 7)]);
         waiting.ends.get_mut("a").unwrap().waiting.insert(1, "denied".into());
         assert_eq!(found(waiting).unwrap(), "t-1: denied");
+    }
+
+    #[test]
+    fn a_cut_is_done_only_when_a_leader_reports_the_shorter_log() {
+        let cuts = [Cut { topic: "t".to_owned(), partition: 1, from: 5, end: 9, commits: Vec::new() }];
+        let is_done = |ends: &[(i32, i64)]| {
+            let topic = TopicEnds {
+                name: "t".to_owned(),
+                ends: ends.iter().copied().collect(),
+                ..TopicEnds::default()
+            };
+            Progress { topics: [("id".to_owned(), topic)].into(), ..Progress::default() }
+                .uncut(&cuts)
+                .is_none()
+        };
+        assert_eq!([is_done(&[(0, 5)]), is_done(&[(1, 9)]), is_done(&[(1, 5)])], [false, false, true]);
     }
 }

@@ -152,11 +152,8 @@ impl Switchover<'_> {
         let clock = self.here.client.host.clock();
         loop {
             let step = STEP_LIMIT.deadline(clock.now());
-            match self
-                .here
-                .until(Call::Progress, &self.standby, &step, |it| it.difference(source, is_enough))
-                .await
-            {
+            let obstacle = |it: &Progress| it.offline().or_else(|| it.topic_difference(source, is_enough));
+            match self.here.until(Call::Progress, &self.standby, &step, obstacle).await {
                 Err(error) if is_transient(&error) && deadline.pause(clock, Duration::ZERO).await => {}
                 result => return result,
             }
