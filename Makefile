@@ -60,7 +60,7 @@ test: quick ## run test-deps, the unit tests and a short form of each suite
 test-deps: deps ## install kcat, Kafka's tools, clients in five languages, databases and a browser for the tests
 	@status=0; tests/runtimes.sh install || status=$$?; tests/console/run.sh install || status=$$?; \
 	  tests/aws/clients.sh install short || status=$$?; \
-	  for name in postgres clickhouse opensearch; do services/delivery/tests/software.sh $$name > /dev/null || status=$$?; done; \
+	  for name in postgres clickhouse opensearch duckdb pyiceberg; do services/delivery/tests/software.sh $$name > /dev/null || status=$$?; done; \
 	  exit $$status
 
 verify: deps ## check the format, scripts, clippy and the project's rules; changes no files

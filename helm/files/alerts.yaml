@@ -814,3 +814,17 @@ groups:
           description: >-
             Check whether the consumers are stuck at their first record. If they store their positions elsewhere, set
             enable.auto.commit=true too, so that their lag can be measured. See `weir group describe GROUP`.
+
+      - alert: DeliveryOverflows
+        expr: >-
+          max by (namespace, job, delivery) (weir_problems{job="weir",problem="DeliveryOverflows",severity="warning"})
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            Deliveries have stored values in the overflow column: {{ $labels.delivery }} in {{ with $labels.namespace
+            }}{{ . }}/{{ end }}{{ $labels.job }}.
+          description: >-
+            Queries of the fields' own columns miss these values. The delivery's description names the fields and the
+            repair. `weir delivery dismiss DELIVERY` ends the problem. See `weir delivery describe {{ $labels.delivery
+            }}`.

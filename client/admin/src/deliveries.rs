@@ -5,6 +5,7 @@ mod findings;
 pub mod form;
 mod messages;
 pub mod operations;
+mod overflows;
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ pub use self::messages::{
     Rates, Refusal, State, StoppedRecord, TableForecast, TaskDescription, TopicDescription, Trial, Try,
     is_default, reply,
 };
+pub use self::overflows::OverflowedField;
 use crate::configs::set_or_delete;
 use crate::error::check_about;
 use crate::{AdminError, Call, Client, ErrorKind};

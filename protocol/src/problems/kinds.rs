@@ -420,4 +420,11 @@ kinds! {
         "Check whether the consumers are stuck at their first record. If they store their positions elsewhere, set \
          enable.auto.commit=true too, so that their lag can be measured.",
         "weir group describe NAME";
+
+    DeliveryOverflows = 56, "DeliveryOverflows", Warning,
+        Delivery, ["delivery"], Alert(0), Warns("deliveries"),
+        "Deliveries have stored values in the overflow column",
+        "Queries of the fields' own columns miss these values. The delivery's description names the fields and the \
+         repair. `weir delivery dismiss DELIVERY` ends the problem.",
+        "weir delivery describe NAME";
 }

@@ -8,6 +8,8 @@ use protocol::Uuid;
 use protocol::batch::TimestampType;
 use rows::{Column, Row, RowError};
 
+use crate::overflows::Overflows;
+
 /// What a task commits before it writes. Its successor repeats the batch with the same plan and the same records,
 /// unless retention or compaction has removed some of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,6 +184,8 @@ pub struct Batch {
     pub is_sparse: bool,
     /// Changes with each reset to the earliest records. Stored positions of another history must not hold changes back.
     pub history: u64,
+    /// The destination fills it, also in a repetition.
+    pub overflows: Overflows,
 }
 
 impl Batch {

@@ -17,11 +17,12 @@ pub(crate) use self::debezium::is_placeholder;
 use self::debezium::{Event, NEW_KEY, OLD_KEY, Operation, other_key};
 pub use self::decimals::Decimals;
 use self::keys::Keys;
+pub(crate) use self::keys::WHOLE_KEY;
 use self::null_arrays::NullArrays;
 use self::position::Order;
 pub use self::position::Position;
 use self::settings::Handling;
-pub(crate) use self::settings::{MODE, SETTINGS, TABLES, decimals, deleted_field};
+pub(crate) use self::settings::{KEY_FIELDS, MODE, SETTINGS, TABLES, decimals, deleted_field};
 use crate::batch::{Decoded, Decoder, Record};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

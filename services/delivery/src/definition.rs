@@ -1,6 +1,7 @@
 //! The settings of a delivery. Those that the runner does not know belong to the destination.
 
 mod policy;
+mod topic_settings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use protocol::InternalTopic;
 use wire::client::{EARLIEST, LATEST};
 
 pub(crate) use self::policy::Policy;
+use self::topic_settings::TopicSettings;
 use crate::changes::{Changes, MODE, Mode};
 use crate::destinations::error_output::{BACKUP, RETRY_TIME};
 use crate::options::{Flag, Number, Options, SettingError, Table, Text, has_effect_on_output, settings};
@@ -67,6 +69,8 @@ pub struct Definition {
     pub batch_bytes: usize,
     pub tasks: u32,
     pub decoding: decoding::Settings,
+    /// For the topics that have settings of their own.
+    pub(crate) by_topic: BTreeMap<String, TopicSettings>,
     pub(crate) policy: Policy,
     pub(crate) unpacking: Unpacking,
     pub dead_letter_topic: String,
@@ -96,7 +100,10 @@ impl Definition {
         let from = options.get(&FROM)?;
         let mut output_settings = settings.clone();
         output_settings.retain(|name, _| has_effect_on_output(name));
+        let is_selected =
+            |topic: &str| !is_function && selection.topic().is_none() && selection.matches(topic);
         let definition = Definition {
+            by_topic: topic_settings::take(&mut options, is_selected)?,
             name: name.to_owned(),
             topic: selection.topic().unwrap_or_default().to_owned(),
             selection,
@@ -272,6 +279,19 @@ mod tests {
         ] {
             assert!(with(name, value).err().unwrap().to_string().starts_with(name));
         }
+    }
+
+    #[test]
+    fn a_topic_of_a_pattern_can_have_its_own_key() {
+        let parse = |name: &str| {
+            let settings =
+                [("topic.pattern", "a.*"), ("to", "postgres://db"), ("mode", "upsert"), (name, "id")];
+            Definition::parse("d", &settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+        };
+        let definition = parse("key.fields.a.b").unwrap();
+        assert_eq!(definition.by_topic["a.b"].changes.as_ref().unwrap().key_fields(), ["id"]);
+        assert!(definition.keyed_changes().unwrap().key_fields().is_empty());
+        assert!(parse("key.fields.b").is_err() && parse("column.types.a").is_err());
     }
 
     #[test]

@@ -19,6 +19,11 @@ pub trait Destination: Send {
     /// Checks the address, the credentials and the permissions, and changes no data.
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>>;
 
+    /// Refuses declared types that an existing table would not get, or that would round its values.
+    fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Writes the batch so that a repetition has no effect and returns the same rejections, also if an earlier attempt
     /// is still running in another process. The future may be dropped at any time. Each request has a time-out.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>>;

@@ -3,14 +3,17 @@
 use rows::{Declarations, Fitting, NAME_BYTES_MAX};
 
 use crate::changes::{MODE, Mode};
-use crate::options::{Flag, Options, SettingError, Table, Text, settings};
+use crate::options::{Choice, Flag, Options, SettingError, Table, Text, settings};
 
 settings! { SETTINGS;
     COLUMN_TYPES: Text = Text, "column.types", Output,
-        "[Declared types](delivery-rows.md#declared-types), such as `total:double, at:timestamptz(ms)`.";
+        "[Declared types](delivery-rows.md#declared-types), such as `total:double, at:timestamptz(ms)`. With \
+         `topic.pattern`, `column.types.TOPIC` replaces it for one topic.";
+    HAS_NESTED_JSON: Choice<bool> = Choice(&[("columns", false), ("json", true)]), "nested.values" = "columns", Output,
+        "`json` stores the objects and arrays of plain JSON [as JSON](delivery-rows.md#nested-values-as-json) in new columns.";
     OVERFLOW_COLUMN: Text = Text, "overflow.column", Output,
         "The JSON column for [values that do not fit](delivery-rows.md#the-overflow-column), or `none`. With \
-         `defaults=0.3` it is `_overflow` for plain JSON, unless `mode=debezium`.";
+         `defaults=0.3` it is `_overflow` for appends, and for plain JSON with `mode=upsert`.";
     ROUNDING: Flag = Flag, "rounding", Output,
         "[Rounds](delivery-rows.md#rounding) numbers and cuts times to the digits that their column has.";
     IGNORES_CASE: Flag = Flag, "names.ignore.case", Output,
@@ -37,7 +40,8 @@ pub(crate) fn read(options: &mut Options) -> Result<Fitting, SettingError> {
     let declarations = declarations(options)?;
     let declared = declarations.columns(&[]);
     let chosen = options.find(&OVERFLOW_COLUMN)?;
-    let has_default = options.has_new_defaults() && options.peek(&MODE)? != Some(Mode::Debezium);
+    let mode = options.peek(&MODE)?.unwrap_or_default();
+    let has_default = options.has_new_defaults() && mode != Mode::Debezium;
     let overflow = chosen.as_deref().map(str::trim).or(has_default.then_some(DEFAULT_OVERFLOW));
     let overflow = overflow.filter(|name| !name.eq_ignore_ascii_case("none"));
     if let Some(name) = overflow {
@@ -51,10 +55,11 @@ pub(crate) fn read(options: &mut Options) -> Result<Fitting, SettingError> {
     }
     Ok(Fitting {
         overflow: overflow.map(str::to_owned),
-        overflows_with_schema: chosen.is_some(),
+        overflows_with_schema: chosen.is_some() || mode == Mode::Append,
         rounds: declarations.rounds,
         ignores_case: declarations.ignores_case,
         converts: options.find(&CONVERTS)?.unwrap_or(options.has_new_defaults()),
+        has_nested_json: options.get(&HAS_NESTED_JSON)?,
         declared,
     })
 }
@@ -70,10 +75,11 @@ mod tests {
     }
 
     #[test]
-    fn only_new_deliveries_of_plain_json_overflow_by_default() {
+    fn only_new_deliveries_overflow_by_default() {
         for (settings, expected) in [
             (&[][..], [None, None]),
-            (&[NEW], [Some("_overflow"), None]),
+            (&[NEW], [Some("_overflow"); 2]),
+            (&[NEW, ("mode", "upsert")], [Some("_overflow"), None]),
             (&[NEW, ("mode", "debezium")], [None, None]),
             (&[NEW, ("overflow.column", "none")], [None, None]),
             (&[("overflow.column", "rest")], [Some("rest"); 2]),

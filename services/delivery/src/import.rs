@@ -84,6 +84,13 @@ pub fn translate(file: &[u8], request: Request<'_>) -> Result<Imported, ImportEr
     transforms::translate(&mut work, &mut flow);
     sink(&mut work, &mut flow);
     flow.finish(&mut work);
+    if !sinks::is_compared(&class) {
+        work.report(
+            Severity::NotCompared,
+            CLASS,
+            "this connector was never run beside Weir; compare the output of both for your records",
+        );
+    }
     let label = [name.as_deref(), request.topic].map(Option::unwrap_or_default).join("-");
     Ok(work.finish(delivery_name(&label)))
 }

@@ -14,6 +14,7 @@ pub mod function;
 pub mod identity;
 pub mod import;
 pub mod options;
+pub mod overflows;
 pub mod service;
 pub mod task;
 mod unpacking;

@@ -113,6 +113,11 @@ impl Options {
         self.values.retain(|own, text| (own.as_str(), text.trim()) != (name, value));
     }
 
+    /// Takes the settings whose names match.
+    pub fn take_if(&mut self, matches: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+        self.values.extract_if(.., |name, _| matches(name)).filter(|(_, value)| !value.is_empty()).collect()
+    }
+
     /// Takes `PREFIX.NAME` and `secret.PREFIX.NAME`, and returns them as `NAME` and `secret.NAME`.
     pub fn part(&mut self, prefix: &str) -> Options {
         let prefix = format!("{prefix}.");

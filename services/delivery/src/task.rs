@@ -24,7 +24,7 @@ mod waiting_letters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::deliveries::{Gap, LastWrite, State, StoppedRecord, TopicDescription};
+use admin::deliveries::{Gap, LastWrite, OverflowedField, State, StoppedRecord, TopicDescription};
 use admin::{AdminError, Client};
 use client::consumer::Connections;
 use client::{ClientError, ErrorKind};
@@ -183,6 +183,9 @@ pub struct Status {
     /// Those of the whole delivery, also from before the start. Only task 0 counts them.
     pub waiting_dead_letters: u64,
     pub mostly_rejected: Option<String>,
+    pub overflowed_fields: Vec<OverflowedField>,
+    /// Those of dead letters that were sent again. Only task 0 reads them.
+    pub overflowed_in_resends: Vec<OverflowedField>,
     /// Only with a pattern.
     pub topics: Vec<TopicDescription>,
 }

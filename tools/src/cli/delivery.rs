@@ -81,7 +81,8 @@ pub enum DeliveryCommand {
         #[arg(long)]
         cancel: bool,
     },
-    /// Mark the waiting dead letters as handled, without delivering them. They stay in their topic
+    /// Mark the waiting dead letters as handled, without delivering them. They stay in their topic. This also ends
+    /// the problem of values in the overflow column
     #[command(arg = dry_run())]
     Dismiss {
         /// Name of the delivery

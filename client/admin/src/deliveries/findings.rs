@@ -21,6 +21,7 @@ impl Description {
             (ProblemKind::DeadLetters, waiting.clone()),
             (ProblemKind::DeadLettersWait, waiting),
             (ProblemKind::DeliveryRejectsMost, self.mostly_rejected.clone()),
+            (ProblemKind::DeliveryOverflows, self.overflow_problems().into_iter().next()),
             (ProblemKind::DeliveryMaintenanceFails, self.maintenance_error.clone()),
         ];
         details.into_iter().filter_map(|(kind, detail)| Some(kind.of(self.name.as_str(), detail?))).collect()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::OverflowedField;
 use crate::Call;
 
 /// New values by name. None deletes a setting.
@@ -109,6 +110,9 @@ pub struct Description {
     /// Describes a batch of which most records were rejected.
     #[serde(skip_serializing_if = "is_default")]
     pub mostly_rejected: Option<String>,
+    /// Those that were neither repaired nor dismissed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overflowed_fields: Vec<OverflowedField>,
     /// Those that the pattern selects, by name.
     #[serde(skip_serializing_if = "is_default")]
     pub topics: Vec<TopicDescription>,

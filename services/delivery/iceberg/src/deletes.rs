@@ -18,7 +18,7 @@ const POSITION_ID: i32 = 2_147_483_545;
 pub(crate) type Positions = BTreeMap<String, BTreeSet<i64>>;
 
 fn columns() -> [Column; 2] {
-    let column = |name: &str, kind, id| Column { name: name.to_owned(), kind, id: Some(id) };
+    let column = |name: &str, kind, id| Column { id: Some(id), ..Column::new(name, kind) };
     [column("file_path", Type::String, PATH_ID), column("pos", Type::Long, POSITION_ID)]
 }
 

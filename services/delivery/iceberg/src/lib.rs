@@ -39,7 +39,8 @@ pub use manifest::DataFile;
 pub use metadata::{Metadata, NewTable};
 pub use offsets::Offsets;
 pub use partition::{Partition, PartitionBy, Spec, TimeTypes};
-pub use retyping::{cast, is_replaced, retyped};
+pub use retyping::{cast, has_change, is_replaced, retyped, retyped_as_declared};
+pub use rewrite::Replacement;
 pub use schema::{RESERVED, Schema, check_names};
 pub use table::Table;
 

@@ -1,5 +1,6 @@
 //! Manifests and manifest lists. The numbers are the field ids of the specification.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -194,6 +195,26 @@ impl Manifest {
         }
         Ok(entries)
     }
+}
+
+/// See `Table::columns_beyond_double`.
+pub(crate) fn add_columns_beyond_double(bytes: &[u8], ids: &mut BTreeSet<i32>) -> Result<(), &'static str> {
+    let wide_id = |bound: &Datum, key: i32| {
+        let Datum::Bytes(value) = bound.get(key + 1) else { return None };
+        let is_wide = i64::from_le_bytes(value[..].try_into().ok()?).unsigned_abs() > 1 << 53;
+        i32::try_from(bound.long(key)?).ok().filter(|_| is_wide)
+    };
+    let add = |entry: Datum| {
+        for (map, key) in [(125, 126), (128, 129)] {
+            if let Datum::Array(bounds) = entry.get(2).get(map)
+                && entry.long(0) != Some(Status::Deleted as i64)
+            {
+                ids.extend(bounds.iter().filter_map(|bound| wide_id(bound, key)));
+            }
+        }
+        Ok(())
+    };
+    avro::read(bytes, add).map(drop)
 }
 
 /// The manifests of a list, and its note.

@@ -10,7 +10,17 @@ const PRECISION_MAX: u8 = 38;
 /// The column that replaces `stored` so that it holds the values of `wanted`. None if Iceberg's own widening suffices,
 /// or if the stored values have no obvious conversion. The result has no ids.
 pub fn retyped(stored: &Column, wanted: &Type) -> Option<Column> {
+    replacement(stored, wanted, false)
+}
+
+/// Like `retyped`, for a type that the user has declared. Any column can then become JSON.
+pub fn retyped_as_declared(stored: &Column, wanted: &Type) -> Option<Column> {
+    replacement(stored, wanted, true)
+}
+
+fn replacement(stored: &Column, wanted: &Type, is_declared: bool) -> Option<Column> {
     use Type::*;
+    let retyped = |stored: &Column, wanted: &Type| replacement(stored, wanted, is_declared);
     let decimal =
         |digits: u8, scale: u8| Decimal { precision: digits.saturating_add(scale).min(PRECISION_MAX), scale };
     let kind = match (&stored.kind, wanted) {
@@ -35,6 +45,7 @@ pub fn retyped(stored: &Column, wanted: &Type) -> Option<Column> {
             decimal(precision.saturating_sub(scale).max(if *own == Int { 10 } else { 19 }), scale)
         }
         (Int | Long | Decimal { .. }, Float | Double) => Double,
+        (own, Json) if is_declared && *own != Json => Json,
         (Boolean, Int | Long)
         | (Date, Timestamp { .. })
         | (Timestamp { has_zone: false }, Timestamp { has_zone: true })
@@ -51,6 +62,12 @@ pub fn is_replaced(old: &Column, new: &Column) -> bool {
         || old.kind.children().iter().zip(new.kind.children()).any(|(old, new)| is_replaced(old, new))
 }
 
+/// Whether `is_changed` holds for a column and its replacement, or for a column inside them.
+pub fn has_change(old: &Column, new: &Column, is_changed: &impl Fn(&Column, &Column) -> bool) -> bool {
+    let mut pairs = old.kind.children().iter().zip(new.kind.children());
+    is_changed(old, new) || pairs.any(|(old, new)| has_change(old, new, is_changed))
+}
+
 fn is_empty_object(json: &str) -> bool {
     matches!(rows::parse_json(json.as_bytes()), Ok(Value::Struct(row)) if row.iter().all(|it| it.1.is_null()))
 }
@@ -65,25 +82,29 @@ fn without_ids(column: &Column) -> Column {
     Column::new(&column.name, kind)
 }
 
-/// Converts a value for the type of the column that has replaced its own.
-pub fn cast(value: &mut Value<'_>, kind: &Type) {
+/// Converts a value for the type of the column that has replaced its own. Returns whether it has rounded a number.
+pub fn cast(value: &mut Value<'_>, kind: &Type) -> bool {
+    let mut has_rounded = false;
     match (&mut *value, kind) {
         (Value::String(json), Type::Struct(_)) if is_empty_object(json) => *value = Value::Struct(Vec::new()),
         (Value::Null | Value::String(_), _) => {}
-        (Value::List(items), Type::List(element)) => items.iter_mut().for_each(|it| cast(it, &element.kind)),
+        (Value::List(items), Type::List(element)) => {
+            items.iter_mut().for_each(|it| has_rounded |= cast(it, &element.kind))
+        }
         (Value::Map(entries), Type::Map(pair)) => {
-            entries.iter_mut().for_each(|it| cast(&mut it.1, &pair[1].kind))
+            entries.iter_mut().for_each(|it| has_rounded |= cast(&mut it.1, &pair[1].kind))
         }
         (Value::Struct(fields), Type::Struct(columns)) => {
             for (name, value) in fields {
                 if let Some(column) = columns.iter().find(|it| it.name == *name) {
-                    cast(value, &column.kind);
+                    has_rounded |= cast(value, &column.kind);
                 }
             }
         }
         (_, Type::String) => *value = Value::String(value.text().into_owned().into()),
         (Value::Boolean(flag), Type::Int | Type::Long) => *value = Value::Long((*flag).into()),
         (Value::Long(_) | Value::Decimal { .. }, Type::Double) => {
+            has_rounded = value.fit(kind, "").is_err();
             *value = Value::Double(value.text().parse().expect("it is the text of a number"));
         }
         (Value::Timestamp { has_zone, .. }, Type::Timestamp { has_zone: true }) => *has_zone = true,
@@ -94,4 +115,5 @@ pub fn cast(value: &mut Value<'_>, kind: &Type) {
         }
         _ => {}
     }
+    has_rounded
 }

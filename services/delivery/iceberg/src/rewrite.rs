@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rows::{Column, ParquetWriter};
+use rows::{Column, ParquetWriter, Row, Type, Value};
 
 use crate::commit::Commit;
 use crate::deletes::Positions;
@@ -13,7 +13,7 @@ use crate::partition::Partition;
 use crate::schema::Schema;
 use crate::storage::own_prefix;
 use crate::table::{Table, unreadable};
-use crate::{Error, Guesses, cast, is_replaced};
+use crate::{Error, Guesses, cast, has_change, is_replaced};
 
 /// A file is written in memory.
 const FILE_BYTES: usize = 48 << 20;
@@ -24,6 +24,26 @@ pub(crate) fn may_be_imported(base: &Metadata, file: &DataFile) -> bool {
     base.properties.contains_key("schema.name-mapping.default") && !file.path.contains(&own_prefix(base))
 }
 
+/// What happens to the stored values of columns that get another type.
+#[derive(Clone, Copy, Default)]
+pub struct Replacement<'a> {
+    /// The overflow column. A column that becomes JSON takes its values from there.
+    pub overflow: Option<&'a str>,
+    /// These columns must not round a value.
+    pub exact: &'a [Column],
+}
+
+/// Moves the value of the column at `at` out of the overflow column.
+fn take_overflow(row: &mut Row<'_>, at: usize, overflow_at: usize) {
+    let parsed = row[overflow_at].1.as_str().and_then(|text| rows::parse_json(text.as_bytes()).ok());
+    let Some(Value::Struct(mut fields)) = parsed.map(Value::into_owned) else { return };
+    let Some(found) = fields.iter().position(|(name, _)| *name == row[at].0) else { return };
+    let own = std::mem::replace(&mut row[at].1, Value::Null);
+    row[at].1 = rows::joined(own.into_owned(), fields.remove(found).1);
+    row[overflow_at].1 =
+        if fields.is_empty() { Value::Null } else { Value::String(Value::Struct(fields).to_json().into()) };
+}
+
 /// The new files of one partition.
 pub(crate) struct Rewrite<'a> {
     table: &'a Table,
@@ -32,6 +52,7 @@ pub(crate) struct Rewrite<'a> {
     /// The columns that are read. Each is written to the column of `schema` at the same position.
     sources: Vec<Column>,
     schema: Schema,
+    replacement: Replacement<'a>,
     writer: ParquetWriter,
     written: Vec<DataFile>,
 }
@@ -49,10 +70,23 @@ impl<'a> Rewrite<'a> {
             base,
             partition,
             sources: schema.columns.clone(),
+            replacement: Replacement::default(),
             writer: schema.writer(),
             schema,
             written: Vec::new(),
         }
+    }
+
+    /// JSON is copied as text, except where a column becomes JSON.
+    fn replacing(mut self, old: &Schema, new: &Schema, replacement: Replacement<'a>) -> Rewrite<'a> {
+        self.sources = old.clone().without_json().columns;
+        for (at, (old, new)) in old.columns.iter().zip(&new.columns).enumerate() {
+            if has_change(old, new, &|old, new| old.kind != Type::Json && new.kind == Type::Json) {
+                self.sources[at] = old.clone();
+                self.schema.columns[at] = new.clone();
+            }
+        }
+        Rewrite { writer: self.schema.writer(), replacement, ..self }
     }
 
     pub(crate) async fn add(
@@ -67,6 +101,9 @@ impl<'a> Rewrite<'a> {
         let replaced: Vec<_> = (0..self.sources.len())
             .filter(|at| is_replaced(&self.sources[*at], &self.schema.columns[*at]))
             .collect();
+        let Replacement { overflow, exact } = self.replacement;
+        let overflow_at = self.sources.iter().position(|it| Some(&*it.name) == overflow);
+        let mut rounded = None;
         let reader = FileReader::open(&self.table.storage, file).await?;
         for group in reader.groups() {
             reader
@@ -74,10 +111,25 @@ impl<'a> Rewrite<'a> {
                     if is_deleted(position) {
                         return Ok(());
                     }
-                    replaced.iter().for_each(|at| cast(&mut row[*at].1, &self.schema.columns[*at].kind));
+                    for &at in &replaced {
+                        let Column { name, kind, .. } = &self.schema.columns[at];
+                        if let Some(overflow_at) = overflow_at.filter(|_| *kind == Type::Json) {
+                            take_overflow(&mut row, at, overflow_at);
+                        }
+                        if cast(&mut row[at].1, kind)
+                            && exact.iter().any(|it| it.name.eq_ignore_ascii_case(name))
+                        {
+                            rounded = Some(name.clone());
+                        }
+                    }
                     self.writer.push(&row, None)
                 })
                 .await?;
+            if let Some(name) = rounded.take() {
+                return Err(Error::Refused(format!(
+                    "column.types would round stored values of the column {name:?}; change it, or set rounding=true"
+                )));
+            }
             if self.writer.size_bytes() >= FILE_BYTES {
                 self.close_file().await?;
             }
@@ -128,10 +180,11 @@ impl Table {
         mut base: Metadata,
         schema: &Schema,
         mut guesses: Guesses,
+        replacement: Replacement<'_>,
     ) -> Result<(), Error> {
         guesses.added_bytes = 0;
-        let sources = base.schema()?.without_json().columns;
-        let first = base.guesses().first_affected(&sources, &schema.columns);
+        let old = base.schema()?;
+        let first = base.guesses().first_affected(&old.columns, &schema.columns);
         let started_ms = self.storage.now_ms();
         // After a conflict, only the files with other deleted rows are copied again.
         let mut copies = BTreeMap::new();
@@ -149,10 +202,11 @@ impl Table {
                 if let Some(files) = earlier.remove(&input) {
                     copies.insert(input, files);
                 } else if file.content == Content::Data {
-                    let mut rewrite = Rewrite {
-                        sources: sources.clone(),
-                        ..Rewrite::new(self, &base, schema, &file.partition)
-                    };
+                    let mut rewrite = Rewrite::new(self, &base, schema, &file.partition).replacing(
+                        &old,
+                        schema,
+                        replacement,
+                    );
                     rewrite.add(file, |position| input.1.contains(&position)).await?;
                     copies.insert(input, rewrite.finish().await?);
                 }

@@ -93,7 +93,7 @@ impl Schema {
             (_, Some("struct")) => Type::Struct(self.parse_fields(json)?),
             _ => return Err(unsupported()),
         };
-        Ok(Column { name: name.to_owned(), kind, id: Some(id) })
+        Ok(Column { id: Some(id), ..Column::new(name, kind) })
     }
 
     /// The schema with these columns. Those without an id get one, and take the role of a column that they replace.

@@ -146,6 +146,16 @@ impl Table {
         Ok(self.manifests.values().flatten().cloned().collect())
     }
 
+    /// The ids of the columns whose bounds, if they are longs, are too large for a double to hold each integer.
+    pub async fn columns_beyond_double(&self, metadata: &Metadata) -> Result<BTreeSet<i32>, Error> {
+        let mut ids = BTreeSet::new();
+        for Manifest { path, .. } in self.manifests_of(metadata.current()).await? {
+            let bytes = self.storage.read(&path).await?;
+            manifest::add_columns_beyond_double(&bytes, &mut ids).map_err(|why| unreadable(&path, why))?;
+        }
+        Ok(ids)
+    }
+
     /// Names the last snapshot that this writer has committed, for users.
     pub fn last_commit(&self) -> Option<&str> {
         self.last_commit.as_deref()

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::Form;
+
 /// The most columns of a file or table, including nested ones.
 pub const COLUMNS_MAX: usize = 1000;
 pub const NAME_BYTES_MAX: usize = 255;
@@ -16,6 +18,8 @@ pub struct Column {
     pub kind: Type,
     /// Iceberg's field id. The element of a list and the key and value of a map are columns too, and have their own.
     pub id: Option<i32>,
+    /// Only the column of a record's schema has another one than `Plain`.
+    pub form: Form,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +51,17 @@ pub enum Type {
 
 impl Column {
     pub fn new(name: impl Into<String>, kind: Type) -> Column {
-        Column { name: name.into(), kind, id: None }
+        Column { name: name.into(), kind, id: None, form: Form::Plain }
+    }
+
+    /// For a list or a map, it is the form of the innermost values.
+    pub(crate) fn with_form(mut self, form: Form) -> Column {
+        let mut inner = &mut self;
+        while matches!(inner.kind, Type::List(_) | Type::Map(_)) {
+            inner = inner.kind.children_mut().last_mut().expect("it has an element or a value");
+        }
+        inner.form = form;
+        self
     }
 }
 

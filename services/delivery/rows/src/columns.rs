@@ -36,6 +36,7 @@ pub struct Columns {
     count: usize,
     growth: Growth,
     schemas: Vec<Vec<Column>>,
+    overflowed: Vec<String>,
 }
 
 impl Default for Columns {
@@ -48,7 +49,7 @@ impl Columns {
     /// The columns keep their order and ids. A table must remember which of its text columns are `Json`.
     pub fn existing(columns: &[Column], growth: Growth) -> Columns {
         let fields: Vec<_> = columns.iter().map(Draft::fixed).collect();
-        Columns { count: count(&fields), fields, growth, schemas: Vec::new() }
+        Columns { count: count(&fields), fields, growth, schemas: Vec::new(), overflowed: Vec::new() }
     }
 
     /// Makes room for a row and the columns of its schema, and returns whether the columns may have changed. After an
@@ -69,11 +70,23 @@ impl Columns {
         rules: &Rules<'_>,
     ) -> Result<bool, RowError> {
         let schema = self.if_new(schema);
+        self.overflowed.clear();
         let has_reserved = !rules.reserved.is_empty() && row.iter().any(|(name, _)| rules.is_reserved(name));
         if schema.is_none() && !has_reserved && fields_hold(&self.fields, row) {
             return Ok(false);
         }
         Ok(self.change(row, schema, rules)?)
+    }
+
+    /// The fields that the latest `fit` has moved to the overflow column, completely or in part.
+    pub fn overflowed(&self) -> &[String] {
+        &self.overflowed
+    }
+
+    /// Gives new columns of integers the type double if that holds their values, so that a fraction can follow. Declared
+    /// types and the columns in `spared` stay.
+    pub fn prefer_doubles(&mut self, spared: &[String]) {
+        self.fields.iter_mut().filter(|draft| !spared.contains(&draft.name)).for_each(Draft::prefer_doubles);
     }
 
     fn if_new<'s>(&self, schema: Option<&'s [Column]>) -> Option<&'s [Column]> {
@@ -110,6 +123,7 @@ impl Columns {
                 self.fields.truncate(length);
             })?
         };
+        self.overflowed = overflow.names().map(str::to_owned).collect();
         // The destination adds its own values under these names.
         row.retain(|(name, value)| !(value.is_null() && rules.is_reserved(name)));
         if let Some(column) = &column

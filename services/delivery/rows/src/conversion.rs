@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use schemas::decimal::Number;
 
 use crate::column::PRECISION_MAX;
-use crate::fit::{decimal, parse_nanos};
+use crate::fit::{DAY_MICROS, decimal, parse_nanos};
 use crate::number::{parse_number, unscaled_of_text};
 use crate::{Type, Value};
 
@@ -68,10 +68,9 @@ impl Value<'_> {
 
 /// Drops the digits below a microsecond.
 pub(crate) fn time_of_nanos(nanos: i128, kind: &Type) -> Option<Value<'static>> {
-    const MICROS_PER_DAY: i64 = 86_400_000_000;
     let micros = nanos.div_euclid(1000).try_into().ok()?;
     match *kind {
-        Type::Time if (0..MICROS_PER_DAY).contains(&micros) => Some(Value::Time { micros }),
+        Type::Time if (0..DAY_MICROS).contains(&micros) => Some(Value::Time { micros }),
         Type::Timestamp { has_zone } => Some(Value::Timestamp { micros, has_zone }),
         _ => None,
     }

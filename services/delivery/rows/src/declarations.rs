@@ -84,7 +84,10 @@ impl Declarations {
         let mut columns = schema.to_vec();
         for (name, declared) in fields {
             match self.find(&columns, name) {
-                Some(at) => columns[at].kind = self.kind(declared, Some(&columns[at].kind), adds),
+                Some(at) => {
+                    columns[at] =
+                        Column::new(&columns[at].name, self.kind(declared, Some(&columns[at].kind), adds))
+                }
                 None if adds => columns.push(Column::new(name, self.kind(declared, None, adds))),
                 None => {}
             }

@@ -9,6 +9,7 @@ use crate::fault::Fault;
 use crate::number::{has_precision, unscaled_of_text};
 use crate::{Column, Row, RowError, Type, Value};
 
+pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 pub(crate) const NO_COLUMN: &str = "there is no column with this name";
 
 /// One value for each column. A field that has no column is an error unless it is null.
@@ -109,7 +110,7 @@ impl Value<'_> {
                 Value::Date { .. } | Value::Time { .. } | Value::Timestamp { .. } | Value::Uuid(_),
             ) => Value::String(self.text()),
             (Type::Date, Value::Date { .. })
-            | (Type::Time, Value::Time { .. })
+            | (Type::Time, Value::Time { micros: 0..DAY_MICROS })
             | (Type::Uuid, Value::Uuid(_)) => self.clone(),
             (Type::Timestamp { has_zone: wanted }, Value::Timestamp { has_zone, .. })
                 if has_zone == wanted =>

@@ -15,6 +15,8 @@ pub struct Fitting {
     pub ignores_case: bool,
     /// A value may change its type if it loses nothing, such as a number in a text column.
     pub converts: bool,
+    /// The new column of an object or an array in plain JSON has the type `Json`.
+    pub has_nested_json: bool,
     /// The columns whose types the user has chosen.
     pub declared: Vec<Column>,
 }
@@ -30,6 +32,7 @@ impl Fitting {
             rounds: self.rounds,
             ignores_case: self.ignores_case,
             converts: self.converts,
+            has_nested_json: self.has_nested_json && !has_schema,
             declared: &self.declared,
             key: &[],
             reserved: &[],
@@ -44,6 +47,7 @@ pub struct Rules<'a> {
     pub rounds: bool,
     pub ignores_case: bool,
     pub converts: bool,
+    pub has_nested_json: bool,
     pub declared: &'a [Column],
     /// These fields are never rounded or moved to the overflow column.
     pub key: &'a [String],
@@ -53,7 +57,7 @@ pub struct Rules<'a> {
 
 impl<'a> Rules<'a> {
     pub(crate) fn for_key(self) -> Rules<'a> {
-        Rules { overflow: None, rounds: false, ..self }
+        Rules { overflow: None, rounds: false, has_nested_json: false, ..self }
     }
 
     pub(crate) fn is_reserved(&self, name: &str) -> bool {
@@ -76,8 +80,36 @@ impl<'a> Overflow<'a> {
         self.0.is_empty()
     }
 
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| &**name)
+    }
+
     /// Null if it is empty.
     pub fn into_value(self) -> Value<'a> {
         if self.is_empty() { Value::Null } else { Value::Struct(self.0) }
+    }
+}
+
+/// Puts the parts of a value back that went to the overflow column.
+pub fn joined(value: Value<'static>, aside: Value<'static>) -> Value<'static> {
+    match (value, aside) {
+        (value, Value::Null) => value,
+        (Value::Struct(mut fields), Value::Struct(others)) => {
+            for (name, other) in others {
+                let own =
+                    fields.iter().position(|it| it.0 == name).map_or(Value::Null, |at| fields.remove(at).1);
+                fields.push((name, joined(own, other)));
+            }
+            Value::Struct(fields)
+        }
+        (Value::Map(entries), aside @ Value::Struct(_)) => {
+            let fields = entries.into_iter().map(|(key, value)| (key.text().into_owned().into(), value));
+            joined(Value::Struct(fields.collect()), aside)
+        }
+        (Value::List(items), Value::List(others)) if others.len() <= items.len() => {
+            let others = others.into_iter().chain(std::iter::repeat(Value::Null));
+            Value::List(items.into_iter().zip(others).map(|(item, other)| joined(item, other)).collect())
+        }
+        (_, aside) => aside,
     }
 }

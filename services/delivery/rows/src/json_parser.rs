@@ -1,6 +1,7 @@
 //! Builds a `Value` from JSON text. Strings without escapes and numbers borrow from the input.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use schemas::json::{Dialect, Expected, Kind, Scanner};
 
@@ -8,8 +9,8 @@ use crate::fault::Fault;
 use crate::value::{DEPTH_MAX, VALUES_MAX};
 use crate::{Row, RowError, Value};
 
-/// Parses one JSON value, after an optional byte order mark. An object that repeats a name is an error, because
-/// readers differ in which of the values they use.
+/// Parses one JSON value, after an optional byte order mark. A repeated name has its first position and its last
+/// value, as in Kafka Connect and jq.
 pub fn parse_json(text: &[u8]) -> Result<Value<'_>, RowError> {
     let text = str::from_utf8(text)
         .map_err(|error| RowError(format!("invalid JSON at byte {}: expected UTF-8", error.valid_up_to())))?;
@@ -25,17 +26,15 @@ struct Record;
 
 impl Dialect for Record {
     type Error = Fault;
+    const LONE_SURROGATE: Option<char> = Some(char::REPLACEMENT_CHARACTER);
 
-    fn error(text: &str, offset: usize, expected: Expected) -> Fault {
+    fn error(_: &str, offset: usize, expected: Expected) -> Fault {
         const CODE: &str = "the code of a Unicode character";
         // In a `\u` escape, the error is at the `u` of an invalid code, or at the end of the last code that was read.
         let (skipped, what) = match expected {
             Expected::Escape { valid_bytes: 1 } => (1, "an escape sequence"),
             Expected::Escape { valid_bytes } => (if valid_bytes < 6 { 1 } else { 7 }, CODE),
-            Expected::SurrogatePair => {
-                let is_first_half = text[offset + 3..].starts_with(['8', '9', 'a', 'b', 'A', 'B']);
-                (if is_first_half && text[offset + 6..].starts_with("\\u") { 11 } else { 5 }, CODE)
-            }
+            Expected::SurrogatePair => (0, CODE),
             Expected::Value { .. } | Expected::CommentEnd => (0, "a value"),
             Expected::Digit => (0, "a digit"),
             Expected::Name => (0, "a name in quotes"),
@@ -96,13 +95,13 @@ impl<'a> Parser<'a> {
         let mut row: Row = if depth == 1 { Vec::with_capacity(16) } else { Vec::new() };
         // One bit for each name. Only a name whose bit is set can be a repetition.
         let mut seen = 0_u64;
+        let mut has_repetition = false;
         while self.scanner.next_member(row.is_empty())? {
             let name = self.scanner.string()?;
             self.scanner.colon()?;
             let bit = 1 << ((name.len() * 7 + usize::from(name.bytes().next_back().unwrap_or(0))) % 64);
-            if seen & bit != 0 && row.len() < SCANNED_MAX && row.iter().any(|(known, _)| *known == name) {
-                return Err(repeated(&name));
-            }
+            has_repetition |=
+                seen & bit != 0 && row.len() < SCANNED_MAX && row.iter().any(|(known, _)| *known == name);
             seen |= bit;
             // Unlike `push`, this builds the field in its place.
             row.resize_with(row.len() + 1, || (Cow::Borrowed(""), Value::Null));
@@ -110,11 +109,24 @@ impl<'a> Parser<'a> {
             field.0 = name;
             self.value(depth, &mut field.1).map_err(|fault| fault.in_field(&field.0))?;
         }
-        if row.len() > SCANNED_MAX {
-            check_unique(row.iter().map(|(name, _)| &**name))?;
+        if has_repetition || row.len() > SCANNED_MAX && check_unique(row.iter().map(|it| &*it.0)).is_err() {
+            return Ok(with_last_values(row));
         }
         Ok(row)
     }
+}
+
+#[cold]
+fn with_last_values(row: Row<'_>) -> Row<'_> {
+    let (mut unique, mut positions) = (Row::new(), BTreeMap::new());
+    for (name, value) in row {
+        let position = *positions.entry(name.clone()).or_insert(unique.len());
+        match unique.get_mut(position) {
+            Some(earlier) => earlier.1 = value,
+            None => unique.push((name, value)),
+        }
+    }
+    unique
 }
 
 /// A null owns nothing, so it needs no call of its destructor.

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::fit::DAY_MICROS;
+
 /// The most levels of lists, maps and structs in a decoded value.
 pub(crate) const DEPTH_MAX: usize = 64;
 /// The most values in one record. A value takes up to 64 bytes of memory, but only 2 in JSON and none in Avro.
@@ -121,7 +123,8 @@ impl<'a> Value<'a> {
             Value::Long(_) => "an integer",
             Value::Float(_) | Value::Double(_) | Value::Number(_) | Value::Decimal { .. } => "a number",
             Value::Date { .. } => "a date",
-            Value::Time { .. } => "a time",
+            Value::Time { micros: 0..DAY_MICROS } => "a time",
+            Value::Time { .. } => "a time outside of a day",
             Value::Timestamp { has_zone: true, .. } => "a timestamp with a time zone",
             Value::Timestamp { .. } => "a timestamp without a time zone",
             Value::String(_) => "a string",

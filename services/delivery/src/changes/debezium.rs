@@ -94,8 +94,15 @@ impl<'a> Event<'a> {
         if operation != Operation::Upsert {
             return Ok(Event { operation, row: before, envelope, ..Event::default() });
         }
-        let Some(Value::Struct(row)) = take(&mut envelope, "after") else {
-            return fail("the field \"after\" of the Debezium event is not a row");
+        let row = match take(&mut envelope, "after") {
+            Some(Value::Struct(row)) => row,
+            Some(Value::String(_)) => {
+                return fail(
+                    "the field \"after\" of the Debezium event is a text; for MongoDB, add the transform \
+                     ExtractNewDocumentState to the source, and use mode=upsert",
+                );
+            }
+            _ => return fail("the field \"after\" of the Debezium event is not a row"),
         };
         let columns = columns.into_iter().flatten().find_map(|column| match &column.kind {
             Type::Struct(fields) if column.name == "after" => Some(&fields[..]),

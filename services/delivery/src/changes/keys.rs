@@ -13,7 +13,7 @@ use crate::batch::{Decoder, Record};
 /// PostgreSQL's limit for an index.
 pub(super) const KEY_FIELDS_MAX: usize = 32;
 /// The name of a record's key that has no fields.
-const WHOLE_KEY: &str = "key";
+pub(crate) const WHOLE_KEY: &str = "key";
 
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
@@ -21,6 +21,8 @@ pub(super) struct Keys {
     /// A whole key in quotes is a JSON string.
     pub(super) removes_quotes: bool,
     pub(super) is_checked: bool,
+    /// The record's key replaces a different one in the value.
+    pub(super) prefers_record: bool,
     pub(super) is_in_row: bool,
 }
 
@@ -35,6 +37,14 @@ impl Keys {
         let key = if self.fields.is_empty() {
             let mut key = decoder.key(record)?.unwrap_or_default();
             key.sort_by(|a, b| a.0.cmp(&b.0));
+            // Small binary integers are valid text, but larger ones are not, and all need the same column.
+            if let [(name, value @ Value::String(_))] = &mut key[..]
+                && self.is_in_row
+                && name == WHOLE_KEY
+                && value.text().contains('\0')
+            {
+                *value = Value::Bytes(value_bytes(value).into_owned().into());
+            }
             key
         } else {
             self.of_fields(decoder, record, row)?
@@ -61,7 +71,7 @@ impl Keys {
     ) -> Result<Row<'a>, RowError> {
         let record_key = if self.fields.iter().any(|name| field(row, name).is_none()) {
             self.record_key(decoder, record)?
-        } else if self.is_checked {
+        } else if self.is_checked || self.prefers_record {
             // A tombstone with an unreadable key is rejected itself.
             self.record_key(decoder, record).unwrap_or_default()
         } else {
@@ -70,6 +80,7 @@ impl Keys {
         let mut key = Row::new();
         for name in &self.fields {
             let value = match (field(row, name), field(&record_key, name)) {
+                (Some(own), Some(other)) if self.prefers_record && !is_same(own, other) => other,
                 (Some(own), Some(other)) if self.is_checked && !is_same(own, other) => {
                     return Err(RowError(format!(
                         "the field {name:?} differs between the key and the value, so a tombstone could not delete \
@@ -113,6 +124,9 @@ impl Keys {
             match row.iter_mut().find(|(it, _)| it == name) {
                 None if self.is_in_row => row.insert(0, (name.clone(), value.clone())),
                 Some((_, own @ Value::Null)) if self.is_in_row => *own = value.clone(),
+                Some((_, own)) if self.prefers_record && self.is_in_row && !is_same(own, value) => {
+                    *own = value.clone()
+                }
                 Some((_, own)) if is_related && !own.is_null() && !is_same(own, value) => {
                     return Err(RowError(format!(
                         "the field {name:?} differs between the key and the value"

@@ -99,14 +99,13 @@ fn source_position(event: &Event<'_>) -> Option<i64> {
     let integer = |name| field(source, name).and_then(number);
     let is_snapshot = text(&event.envelope, "op") == Some("r");
     match text(source, "connector") {
-        Some("mysql" | "mariadb" | "sqlserver" | "mongodb") if is_snapshot => None,
+        Some("mysql" | "mariadb" | "sqlserver") if is_snapshot => None,
         // With GTIDs, Debezium can fail over to a server whose files have lower numbers.
         Some("mysql" | "mariadb") if field(source, "gtid").is_none() => {
             let file = text(source, "file")?.rsplit_once('.')?.1.parse().ok()?;
             packed(&[(file, 24), (integer("pos")?, 38)])
         }
         Some("sqlserver") => sql_server_position(text(source, "change_lsn")?),
-        Some("mongodb") => packed(&[(integer("ts_ms")? / 1000, 32), (integer("ord")?, 30)]),
         _ => integer("lsn").or_else(|| integer("scn")),
     }
 }

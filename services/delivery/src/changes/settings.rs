@@ -15,16 +15,24 @@ pub(crate) enum Handling {
     Reject,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyCheck {
+    Off,
+    On,
+    Record,
+}
+
 settings! { SETTINGS;
     MODE: Choice<Mode> = Choice(&[("append", Mode::Append), ("upsert", Mode::Upsert), ("debezium", Mode::Debezium)]),
         "mode" = "append", Output,
         "`append` adds a row, `upsert` replaces the row with the same key, and `debezium` applies change events.";
     KEY_FIELDS: Text = Text, "key.fields", Output,
         "The columns of the [key](../guides/delivery-changes.md#keys), with commas. Default: the fields of the \
-         record's key.";
-    KEY_CHECK: Flag = Flag, "key.check", Output,
-        "Rejects a row that its tombstone could not delete, or that gets the key of another row. \
-         Default: `true` with `defaults=0.3`.";
+         record's key. With `topic.pattern`, `key.fields.TOPIC` replaces it for one topic.";
+    KEY_CHECK: Choice<KeyCheck> =
+        Choice(&[("false", KeyCheck::Off), ("true", KeyCheck::On), ("record", KeyCheck::Record)]), "key.check", Output,
+        "Rejects a row that its tombstone could not delete, or that gets the key of another row. With `record`, \
+         the record's key replaces a different one in the value. Default: `true` with `defaults=0.3`.";
     TOMBSTONES: Choice<Handling> =
         Choice(&[("delete", Handling::Apply), ("skip", Handling::Skip), ("reject", Handling::Reject)]),
         "tombstones", Output, "What a record without a value does. Default: `skip` for appends, else `delete`.";
@@ -81,11 +89,13 @@ impl Changes {
         if order.is_some() && !keeps_positions {
             return Err(SettingError::conflict("order.field has no effect with order.check=false"));
         }
-        let checks_keys = options.find(&KEY_CHECK)?.unwrap_or(is_new);
+        let key_check = options.find(&KEY_CHECK)?;
+        let checks_keys = key_check.map_or(is_new, |it| it != KeyCheck::Off);
         let keys = Keys {
             fields: key_fields(options)?,
             removes_quotes: checks_keys,
             is_checked: checks_keys && tombstones == Handling::Apply,
+            prefers_record: key_check == Some(KeyCheck::Record),
             is_in_row: true,
         };
         let truncates = if is_new || keeps_positions { Handling::Apply } else { Handling::Reject };

@@ -262,17 +262,15 @@ fn the_logs_of_other_databases_give_an_order_unless_a_failover_could_lower_it() 
     };
     let mysql = |file: &str, pos: u32| json!({"connector": "mysql", "file": file, "pos": pos, "gtid": null});
     let sql_server = |lsn: &str| json!({"connector": "sqlserver", "change_lsn": lsn});
-    let mongo = |time: i64, ord: i32| json!({"connector": "mongodb", "ts_ms": time, "ord": ord});
     for rising in [
         [mysql("a.b.999999", 4), mysql("a.b.999999", u32::MAX), mysql("a.b.1000000", 4)],
         ["00000027:00000758:000a", "00000027:000fffff:0001", "0000002a:00000010:0001"].map(sql_server),
-        [mongo(1_800_000_000_000, 1), mongo(1_800_000_000_000, 9000), mongo(1_800_000_001_000, 1)],
     ] {
         assert!(rising.iter().map(|it| order("u", it).unwrap()).is_sorted_by(|a, b| a + 1 < *b));
         assert_eq!(order("r", &rising[0]), None);
     }
     let with_gtid = json!({"connector": "mysql", "file": "a.1", "pos": 4, "gtid": "x:1"});
-    for unusable in [with_gtid, mysql("a", 4), sql_server("ffffffff:0:0"), sql_server("1:2"), mongo(0, -1)] {
+    for unusable in [with_gtid, mysql("a", 4), sql_server("ffffffff:0:0"), sql_server("1:2")] {
         assert_eq!(order("u", &unusable), None, "{unusable}");
     }
 }

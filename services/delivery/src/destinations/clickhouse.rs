@@ -116,6 +116,16 @@ impl Destination for ClickHouse {
         })
     }
 
+    fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            if self.rules.fitting.declared.is_empty() {
+                return Ok(());
+            }
+            let stored = self.describe().await?;
+            stored.table.check_declarations(&stored.types, &self.rules)
+        })
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
             if batch.is_sparse
@@ -191,23 +201,27 @@ impl ClickHouse {
         for (index, record) in batch.records.iter().enumerate() {
             share_thread(index).await;
             let has_schema = batch.decoder.has_schema(record);
-            let added = match self.rules.changes.change(&*batch.decoder, record) {
-                Ok(Change::Skip) => continue,
-                Ok(Change::Truncate) => Ok(()),
-                Ok(change) if planner.is_early(&change) => Ok(()),
-                Ok(Change::Append { row, columns }) => {
-                    planner.add(&Row::new(), &stored.flattened(&self.rules, row), columns, has_schema)
-                }
-                Ok(Change::Upsert { key, row, columns, .. }) => {
-                    planner.add(&key, &stored.flattened(&self.rules, row), columns, has_schema)
-                }
-                Ok(Change::Delete { key } | Change::Move { from: key, .. }) => {
-                    planner.add(&key, &key, None, has_schema)
-                }
-                Err(why) => Err(why),
-            };
+            let added =
+                match stored.table.change(&self.rules, &*batch.decoder, record).map(|(change, _)| change) {
+                    Ok(Change::Skip) => continue,
+                    Ok(Change::Truncate) => Ok(()),
+                    Ok(change) if planner.is_early(&change) => Ok(()),
+                    Ok(Change::Append { row, columns }) => {
+                        planner.add(&Row::new(), &stored.flattened(&self.rules, row), columns, has_schema)
+                    }
+                    Ok(Change::Upsert { key, row, columns, .. }) => {
+                        planner.add(&key, &stored.flattened(&self.rules, row), columns, has_schema)
+                    }
+                    Ok(Change::Delete { key } | Change::Move { from: key, .. }) => {
+                        planner.add(&key, &key, None, has_schema)
+                    }
+                    Err(why) => Err(why),
+                };
             match added {
-                Ok(()) => accepted.push(index),
+                Ok(()) => {
+                    accepted.push(index);
+                    planner.note_overflows(batch, index);
+                }
                 Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
             }
             if stops && !rejections.is_empty() {
@@ -236,7 +250,7 @@ impl ClickHouse {
     /// Empty unless the record has a whole row.
     fn whole_row(&self, stored: &Stored, batch: &Batch, index: usize) -> Result<Vec<u8>, RowError> {
         let record = &batch.records[index];
-        let row = match self.rules.changes.change(&*batch.decoder, record)? {
+        let row = match stored.table.change(&self.rules, &*batch.decoder, record)?.0 {
             Change::Append { row, .. } => row,
             Change::Upsert { row, unchanged, .. } if unchanged.is_empty() => row,
             _ => return Ok(Vec::new()),

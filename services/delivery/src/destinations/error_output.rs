@@ -136,6 +136,10 @@ impl Destination for ErrorOutput {
         })
     }
 
+    fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        self.destination.check_declarations()
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         match &mut self.retry_limit {
             Some(limit) => Box::pin(limit.write(&mut *self.destination, batch)),

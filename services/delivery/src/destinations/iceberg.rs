@@ -24,11 +24,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use host::Host;
-use iceberg::{Metadata, Table};
+use iceberg::{Guesses, Metadata, Replacement, Schema, Table};
+use rows::{Fitting, Type};
 
 use self::creation::{EARLY_DELETES_MAX, EarlyDeletes, Start};
 use self::selection::{Selection, Target};
 use self::settings::Settings;
+use self::shape::Shape;
 use self::written::{Outcome, Written};
 use crate::batch::{Batch, Plan};
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
@@ -108,6 +110,20 @@ impl Destination for Iceberg {
                 None => self.settings.check_creation()?,
             }
             Ok(self.table.test_files(metadata.as_ref()).await?)
+        })
+    }
+
+    fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            if self.settings.fitting.declared.is_empty() {
+                return Ok(());
+            }
+            let Some(base) = self.table.load().await?.filter(Metadata::is_own) else { return Ok(()) };
+            let schema = base.schema()?;
+            let key = self.settings.key_columns(&base, &schema)?;
+            let wide_ids = self.table.columns_beyond_double(&base).await?;
+            Shape::new(&self.settings, &base, &schema, &key, self.settings.growth)
+                .check_declarations(&wide_ids)
         })
     }
 
@@ -211,23 +227,46 @@ impl Iceberg {
             None => match written::write(&target, &self.table, &self.early, &indexes).await? {
                 Outcome::Written(written) => written,
                 Outcome::NeedsRewrite(schema, guesses) => {
-                    if base.has_snapshot() {
-                        tracing::info!(
-                            delivery = self.name,
-                            "rewriting an Iceberg table to change the type of a column"
-                        );
-                    }
-                    Box::pin(self.table.replace_columns(base, &schema, guesses)).await?;
+                    Box::pin(self.replace_columns(base, &schema, guesses)).await?;
                     return Ok(None);
                 }
             },
         };
         if written.commit(&target, &mut self.table, offsets).await? {
             self.early.clear();
-            return Ok(Some(written.rejections));
+            return self.note_repairs(&base, batch).map(|()| Some(written.rejections));
         }
         *uncommitted = Some(Uncommitted { base, indexes, time_ms, written });
         Ok(None)
+    }
+
+    async fn replace_columns(
+        &mut self,
+        base: Metadata,
+        schema: &Schema,
+        guesses: Guesses,
+    ) -> Result<(), Failure> {
+        if base.has_snapshot() {
+            tracing::info!(delivery = self.name, "rewriting an Iceberg table to change the type of a column");
+        }
+        let Fitting { overflow, rounds, declared, .. } = &self.settings.fitting;
+        let replacement =
+            Replacement { overflow: overflow.as_deref(), exact: if *rounds { &[] } else { declared } };
+        Ok(self.table.replace_columns(base, schema, guesses, replacement).await?)
+    }
+
+    /// Another task may have done the rewrite that has brought the values back.
+    fn note_repairs(&self, base: &Metadata, batch: &Batch) -> Result<(), Failure> {
+        let declared = &self.settings.fitting.declared;
+        if declared.iter().any(|it| it.kind == Type::Json) {
+            let columns = base.schema()?.columns;
+            let repaired = columns.iter().filter(|column| {
+                column.kind == Type::Json
+                    && declared.iter().any(|it| it.name.eq_ignore_ascii_case(&column.name))
+            });
+            repaired.for_each(|column| batch.overflows.note_repair(&column.name));
+        }
+        Ok(())
     }
 }
 
@@ -257,6 +296,7 @@ async fn load_keys(
 /// The rejections of the attempt that committed the batch. The table may have changed since, so they are computed again
 /// only if its snapshot has expired.
 async fn earlier_rejections(target: &Target<'_>, table: &mut Table) -> Result<Vec<Rejection>, Failure> {
+    target.note_overflows().await;
     if target.stops {
         return Ok(Vec::new());
     }

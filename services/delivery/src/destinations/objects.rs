@@ -5,6 +5,7 @@
 
 mod compression;
 mod file;
+mod shared_columns;
 mod store;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use host::Entropy;
 use percent_encoding::percent_encode_byte;
-use rows::{COLUMNS_MAX, Column, Expression, Row, RowError, Value};
+use rows::{COLUMNS_MAX, Column, Declarations, Expression, Row, RowError, Value};
 
 use super::payload::{self, Payload, batch_id, derived_id};
 use super::template::{Escape, Template, time_ms};
@@ -28,6 +29,7 @@ use crate::fitting;
 use crate::options::{Choice, Options, SettingError, Table, Text, settings};
 pub(crate) use file::HAS_FIXED_COLUMNS;
 use file::{File, Format};
+use shared_columns::SharedColumns;
 pub use store::credentials;
 pub(crate) use store::{STORE_SETTINGS, create, shared_bucket, test};
 
@@ -51,6 +53,8 @@ const FILE_BYTES_MIN: usize = 16 << 20;
 /// Enough for `metadata.field`.
 const RECORD_GROWTH_BYTES: usize = 192;
 const WRITES_MAX: usize = 16;
+/// How often one write lets the shared columns grow, if other tasks change them too.
+const GROWTHS_MAX: usize = 20;
 /// No further file is encoded while this many bytes are being written.
 const WRITING_BYTES_MAX: usize = 8 << 20;
 
@@ -74,7 +78,9 @@ pub fn open(
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
     context.allowed.check(url)?;
+    let declarations = fitting::declarations(options)?;
     let format = Format::new(options)?;
+    let shares_columns = matches!(format, Format::Parquet(..)) && options.has_new_defaults();
     let payload = Payload::new(format.is_raw(), options)?;
     let prefix = parse_prefix(&options.get(&PREFIX)?, options)?;
     context.allowed.check_below(url, &[prefix.fixed_directory()])?;
@@ -104,6 +110,8 @@ pub fn open(
         bucket,
         entropy: context.host.entropy().clone(),
         layout,
+        declarations: shares_columns.then_some(declarations),
+        shared: None,
         progress: Progress::default(),
         last_key: None,
     }))
@@ -180,6 +188,10 @@ struct Objects {
     bucket: Bucket,
     entropy: Entropy,
     layout: Layout,
+    /// Only if the files share their columns.
+    declarations: Option<Declarations>,
+    /// As this task last read or stored them.
+    shared: Option<SharedColumns>,
     progress: Progress,
     last_key: Option<String>,
 }
@@ -204,6 +216,29 @@ struct Progress {
     batch: (u128, usize),
     /// The number of records and the rejections of each finished file, by its first record.
     written: BTreeMap<usize, (usize, Vec<Rejection>)>,
+}
+
+enum Interruption {
+    /// The shared columns must grow first.
+    LacksColumns,
+    Failed(Failure),
+}
+
+impl From<Failure> for Interruption {
+    fn from(failure: Failure) -> Interruption {
+        Interruption::Failed(failure)
+    }
+}
+
+impl From<Interruption> for Failure {
+    fn from(interruption: Interruption) -> Failure {
+        match interruption {
+            Interruption::LacksColumns => {
+                Failure::Unavailable("the columns of the files keep changing".to_owned())
+            }
+            Interruption::Failed(failure) => failure,
+        }
+    }
 }
 
 /// Records with the same prefix.
@@ -258,13 +293,17 @@ impl Layout {
     }
 
     /// Encodes the records before `end` as a write does, and keeps no file.
-    async fn forecast(&self, batch: &Batch, end: usize) -> Result<Forecast, Failure> {
+    async fn forecast(
+        &self,
+        batch: &Batch,
+        end: usize,
+        shared: Option<&[Column]>,
+    ) -> Result<Forecast, Interruption> {
         let mut forecast = Forecast::default();
         let mut groups = self.group(batch, end, &mut forecast.rejections).await;
         let bytes_max = file_bytes_max(batch);
-        let mut overflowing_rows = 0;
         while let Some(mut group) = groups.pop() {
-            let file = self.format.encode(&self.payload, batch, &group.indexes, bytes_max).await?;
+            let file = self.encode(batch, &group, bytes_max, shared).await?;
             groups.extend(group.divide(file.records));
             if forecast.notes.is_empty() && !file.bytes.is_empty() {
                 forecast.notes.push(format!("the first object would have the prefix {:?}", group.prefix));
@@ -276,23 +315,38 @@ impl Layout {
                 }
             }
             forecast.rejections.extend(file.rejections);
-            overflowing_rows += file.overflowing_rows;
-        }
-        if overflowing_rows > 0 {
-            forecast
-                .notes
-                .push(format!("{overflowing_rows} of the rows would have values in the overflow column"));
         }
         forecast.rejections.sort_by_key(|rejection| rejection.index);
         Ok(forecast)
     }
 
+    async fn encode(
+        &self,
+        batch: &Batch,
+        group: &Group,
+        bytes_max: usize,
+        shared: Option<&[Column]>,
+    ) -> Result<File, Interruption> {
+        let file = self.format.encode(&self.payload, batch, &group.indexes, bytes_max, shared).await?;
+        if file.lacks_columns { Err(Interruption::LacksColumns) } else { Ok(file) }
+    }
+
+    async fn grow(&self, shared: &mut SharedColumns, batch: &Batch) {
+        if let Format::Parquet(_, fitting) = &self.format {
+            shared.grow(batch, &self.payload, fitting).await;
+        }
+    }
+
     /// An object cannot be taken back, so the rejection must be known before the first write.
-    async fn first_rejection(&self, batch: &Batch) -> Result<Option<Rejection>, Failure> {
+    async fn first_rejection(
+        &self,
+        batch: &Batch,
+        shared: Option<&[Column]>,
+    ) -> Result<Option<Rejection>, Interruption> {
         let mut first = None;
         let mut end = batch.records.len();
         // Without the later records, a Parquet file may have no column, and reject earlier ones.
-        while let Some(rejection) = self.forecast(batch, end).await?.rejections.into_iter().next() {
+        while let Some(rejection) = self.forecast(batch, end, shared).await?.rejections.into_iter().next() {
             end = batch.record_start(rejection.index);
             first = Some(rejection);
         }
@@ -342,8 +396,34 @@ impl Layout {
 
 impl Objects {
     async fn write_batch(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
+        for _ in 0..GROWTHS_MAX {
+            if self.declarations.is_none() || self.shared.is_some() {
+                match self.write_files(batch).await {
+                    Err(Interruption::LacksColumns) => {}
+                    result => return Ok(result?),
+                }
+            }
+            self.shared = None;
+            let Some(mut shared) = self.load_columns(batch).await? else { break };
+            let stored = shared.is_stored().then(|| shared.columns.clone());
+            self.layout.grow(&mut shared, batch).await;
+            if stored.as_ref() == Some(&shared.columns) || shared.store(&self.bucket).await? {
+                self.shared = Some(shared);
+            }
+        }
+        Err(Interruption::LacksColumns.into())
+    }
+
+    /// None if each file has columns of its own.
+    async fn load_columns(&mut self, batch: &Batch) -> Result<Option<SharedColumns>, Failure> {
+        let Some(declarations) = &self.declarations else { return Ok(None) };
+        SharedColumns::load(&self.bucket, &self.layout.name, batch, declarations).await.map(Some)
+    }
+
+    async fn write_files(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Interruption> {
         if batch.stops_at_rejection
-            && let Some(rejection) = self.layout.first_rejection(batch).await?
+            && let Some(rejection) =
+                self.layout.first_rejection(batch, self.shared.as_ref().map(|it| &it.columns[..])).await?
         {
             let others = self.write_before(batch, batch.record_start(rejection.index)).await?;
             assert!(others.is_empty(), "the same records have had no rejection");
@@ -352,8 +432,9 @@ impl Objects {
         self.write_before(batch, batch.records.len()).await
     }
 
-    async fn write_before(&mut self, batch: &Batch, end: usize) -> Result<Vec<Rejection>, Failure> {
-        let Objects { bucket, layout, progress, last_key, .. } = self;
+    async fn write_before(&mut self, batch: &Batch, end: usize) -> Result<Vec<Rejection>, Interruption> {
+        let Objects { bucket, layout, shared, progress, last_key, .. } = self;
+        let shared = shared.as_ref().map(|it| &it.columns[..]);
         let bucket = &*bucket;
         let id = batch_id(&batch.plan);
         if progress.batch != (id, end) {
@@ -375,7 +456,7 @@ impl Objects {
                     continue;
                 }
                 let File { bytes, records, rejections, .. } =
-                    layout.format.encode(&layout.payload, batch, &group.indexes, bytes_max).await?;
+                    layout.encode(batch, &group, bytes_max, shared).await?;
                 groups.extend(group.divide(records));
                 let key = layout.key(batch, id, &group);
                 let size = bytes.len();
@@ -417,6 +498,13 @@ impl Destination for Objects {
     }
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
-        Box::pin(self.layout.forecast(batch, batch.records.len()))
+        Box::pin(async {
+            let mut shared = self.load_columns(batch).await?;
+            if let Some(shared) = &mut shared {
+                self.layout.grow(shared, batch).await;
+            }
+            let shared = shared.as_ref().map(|it| &it.columns[..]);
+            Ok(self.layout.forecast(batch, batch.records.len(), shared).await?)
+        })
     }
 }

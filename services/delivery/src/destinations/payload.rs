@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use rows::{Column, Row, RowError, Value};
+use rows::{Column, Fitting, Row, RowError, Rules, Value};
 
 use crate::batch::{Batch, Decoded, Plan, Record};
 use crate::options::{Choice, Options, SettingError, Text, settings};
+use crate::unpacking::{PARTS_MAX, json_documents};
 
 settings! { SETTINGS;
     TOMBSTONES: Choice<Tombstones> =
@@ -28,6 +29,8 @@ pub(super) struct Payload {
     is_raw: bool,
     tombstones: Tombstones,
     metadata_field: Option<String>,
+    /// Release 0.2 writes JSON that is no object as the field `value`.
+    keeps_shape: bool,
 }
 
 /// A row, and the columns of its schema.
@@ -47,12 +50,17 @@ impl Payload {
                 "tombstones=store needs metadata.field, which contains the key",
             ));
         }
-        Ok(Payload { is_raw, tombstones, metadata_field })
+        Ok(Payload { is_raw, tombstones, metadata_field, keeps_shape: options.has_new_defaults() })
     }
 
     /// The fields that `row` adds to those of the record.
     pub(super) fn added_fields(&self) -> &[String] {
         self.metadata_field.as_slice()
+    }
+
+    /// The added fields never overflow.
+    pub(super) fn rules<'a>(&'a self, fitting: &'a Fitting, has_schema: bool) -> Rules<'a> {
+        Rules { key: self.added_fields(), ..fitting.rules(has_schema) }
     }
 
     /// None if the record is skipped.
@@ -80,6 +88,14 @@ impl Payload {
         Ok(Some((row, columns)))
     }
 
+    /// The records for a value that consists of several valid JSON documents, as a transform may return it.
+    pub(super) fn documents(&self, batch: &Batch, record: &Record) -> Option<Vec<Record>> {
+        let documents = json_documents(record.value.as_ref()?, PARTS_MAX).filter(|all| all.len() > 1)?;
+        let parts: Vec<_> =
+            documents.into_iter().map(|it| Record { value: Some(it), ..record.clone() }).collect();
+        parts.iter().all(|part| self.row(batch, part).is_ok()).then_some(parts)
+    }
+
     /// The value as it was produced, unless it must be decoded. An expression applies to every format.
     pub(super) fn raw<'a>(&self, batch: &Batch, record: &'a Record) -> Option<&'a [u8]> {
         record.value.as_deref().filter(|_| self.is_raw && !batch.decoder.has_expression())
@@ -91,8 +107,20 @@ impl Payload {
             out.extend_from_slice(value);
             return Ok(true);
         }
-        Ok(self.row(batch, record)?.map(|(row, _)| rows::write_row(&row, out)).is_some())
+        let Some((row, _)) = self.row(batch, record)? else { return Ok(false) };
+        match &row[..] {
+            [(_, value)] if self.keeps_shape && is_other_json(batch, record) => value.write_json(out),
+            _ => rows::write_row(&row, out),
+        }
+        Ok(true)
     }
+}
+
+/// Whether a valid record is plain JSON and no object. The decoder makes it the field `value` of a row.
+pub(super) fn is_other_json(batch: &Batch, record: &Record) -> bool {
+    record.value.as_ref().is_some_and(|it| !it.trim_ascii_end().ends_with(b"}"))
+        && !batch.decoder.has_expression()
+        && !batch.decoder.has_schema(record)
 }
 
 fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowError> {

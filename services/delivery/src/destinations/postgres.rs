@@ -141,6 +141,19 @@ impl Destination for Postgres {
         })
     }
 
+    fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let Catalog { types, rules, .. } = &self.catalog;
+            if rules.fitting.declared.is_empty() {
+                return Ok(());
+            }
+            let lease = self.pool.lease().await?;
+            let table = self.catalog.describe(&lease.connection).await?;
+            lease.release();
+            table.check_declarations(types, rules)
+        })
+    }
+
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(async move {
             let mut attempt = self.attempt(batch, None).await?;

@@ -2,6 +2,7 @@
 
 mod name;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -29,6 +30,8 @@ pub struct Routes {
     selection: Selection,
     to: String,
     options: Options,
+    /// The values that replace those of `options` for a topic.
+    by_topic: BTreeMap<String, Vec<(&'static str, String)>>,
     context: Context,
     names: Vec<Name>,
     fields: Vec<Field>,
@@ -80,6 +83,7 @@ impl Routes {
             selection: of.selection.clone(),
             to: of.to.clone(),
             options,
+            by_topic: of.by_topic.iter().map(|(topic, own)| (topic.clone(), own.values.clone())).collect(),
             context: context.clone(),
             names,
             fields,
@@ -96,6 +100,7 @@ impl Routes {
     pub(crate) fn open(&self, topic: &str, fields: &[String]) -> Result<Box<dyn Destination>, SettingError> {
         let mut to = self.to.clone();
         let mut options = self.options.clone();
+        self.by_topic.get(topic).into_iter().flatten().for_each(|(name, value)| options.set(name, value));
         for name in &self.names {
             let text = name.render(&self.selection, topic, fields)?;
             match name.setting {

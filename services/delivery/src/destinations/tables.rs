@@ -11,9 +11,11 @@ pub(super) mod search;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use rows::{Fitting, Overflow, Row, RowError, Type, Value};
+use rows::{Column, Fitting, Overflow, Row, RowError, Type, Value};
 
-use crate::changes::{Change, Changes, Mode};
+use crate::batch::{Decoder, Record};
+use crate::changes::{Change, Changes, Mode, Position};
+use crate::destination::Failure;
 use crate::options::{Choice, Options, SettingError, settings};
 use cell::{Cell, Kind};
 
@@ -169,13 +171,59 @@ pub(super) struct Table {
     positions: BTreeMap<String, usize>,
     /// The first column with each name in lower case.
     lower_positions: BTreeMap<String, usize>,
+    /// The columns as `rows::keep_forms` needs them.
+    row_columns: Vec<Column>,
 }
 
 impl Table {
     pub(super) fn push(&mut self, column: TableColumn) {
         self.positions.insert(column.name.clone(), self.columns.len());
         self.lower_positions.entry(column.name.to_lowercase()).or_insert(self.columns.len());
+        self.row_columns.push(Column::new(&column.name, column.kind.row_type()));
         self.columns.push(column);
+    }
+
+    /// The change of a record, with its values in the forms of the columns.
+    pub(super) fn change<'a>(
+        &self,
+        rules: &Rules,
+        decoder: &'a dyn Decoder,
+        record: &'a Record,
+    ) -> Result<(Change<'a>, Position), RowError> {
+        let (mut change, position) = rules.changes.ordered(decoder, record)?;
+        match &mut change {
+            Change::Append { row, columns: Some(schema) } => {
+                rows::keep_forms(row, schema, &self.row_columns, &[])
+            }
+            Change::Upsert { key, row, columns: Some(schema), .. } => {
+                let key: Vec<_> = key.iter().map(|(name, _)| name.to_string()).collect();
+                rows::keep_forms(row, schema, &self.row_columns, &key)
+            }
+            _ => {}
+        }
+        Ok((change, position))
+    }
+
+    /// See `Destination::check_declarations`. The types of the user's own columns are their choice.
+    pub(super) fn check_declarations(&self, dialect: &dyn Dialect, rules: &Rules) -> Result<(), Failure> {
+        for Column { name, kind, .. } in &rules.fitting.declared {
+            let Some(at) = self.find(rules, &dialect.column_name(name)) else { continue };
+            let TableColumn { sql_type, is_added, kind: stored, .. } = &self.columns[at];
+            let wanted = dialect.new_type(Some(kind), self.is_key(at));
+            let is_widened =
+                self.columns[at].is_widenable && dialect.common_type(sql_type, &wanted).is_some();
+            let holds_it = match (stored.row_type(), dialect.kind(&wanted).row_type()) {
+                (Type::Json | Type::String, _) | (Type::Double, Type::Long) => true,
+                (stored, wanted) => stored == wanted,
+            };
+            if *is_added && !is_widened && !holds_it {
+                return Err(Failure::Refused(format!(
+                    "the column {name:?} has the type {sql_type}, and column.types needs ALTER TABLE or a new table to \
+                     give it the type {wanted}"
+                )));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn position(&self, name: &str) -> Option<usize> {

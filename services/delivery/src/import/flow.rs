@@ -93,6 +93,10 @@ impl Flow {
     pub(super) fn write_json(&mut self, work: &mut Translation) {
         self.types.clear();
         self.keep_debezium_encodings(work);
+        // Such a converter takes the members `schema` and `payload` for ordinary fields.
+        if self.value_converter == Converter::PlainJson {
+            work.set("connect.types", "basic");
+        }
         if self.may_have_schemas() || self.metadata.values().any(|part| *part == "timestamp") {
             work.differs("value.converter", "the dates and times of a schema or of InsertField are written as RFC 3339 text, and decimals as numbers");
         }

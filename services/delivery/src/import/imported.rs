@@ -17,6 +17,8 @@ pub enum Severity {
     Secret,
     NoEquivalent,
     Difference,
+    /// The translation follows the connector's documentation.
+    NotCompared,
     /// It tunes or monitors Connect.
     NotNeeded,
 }
@@ -28,6 +30,7 @@ impl Severity {
             Severity::Secret => "secret",
             Severity::NoEquivalent => "no equivalent",
             Severity::Difference => "difference",
+            Severity::NotCompared => "not compared",
             Severity::NotNeeded => "not needed",
         }
     }

@@ -16,6 +16,11 @@ const NEEDS_GRANT: &str =
     "a delivery does not use the machine's role by itself; create it with --credentials";
 const NEEDS_PEM: &str = "give the trusted certificates as ssl.ca.pem";
 
+/// Whether `make deliveries` gives the same records to this sink and to its import.
+pub(super) fn is_compared(class: &str) -> bool {
+    class.starts_with("io.debezium.") || class.starts_with("org.apache.iceberg.")
+}
+
 /// Connect also accepts a class without its package and without `Connector`.
 pub(super) fn of(class: &str) -> Option<fn(&mut Translation, &mut Flow)> {
     Some(match super::simple_name(class).trim_end_matches("Connector").to_lowercase().as_str() {

@@ -295,6 +295,22 @@ impl Topics {
         spelling.apply(&template)
     }
 
+    /// For a sink that takes the parts before a dot in a topic's name for its database and schema.
+    pub(super) fn report_dots(&self, work: &mut Translation) {
+        const TEXT: &str =
+            "the sink reads a topic with dots as SCHEMA.TABLE; import each such topic with --topic";
+        let is_whole = self.routes.iter().any(|it| it.name.contains(WHOLE_TOPIC));
+        match self.pattern.as_ref().filter(|_| is_whole) {
+            Some(pattern)
+                if pattern.replace("\\.", "..").replace(".*", "").replace(".+", "").contains('.') =>
+            {
+                work.unresolved("topics.regex", TEXT)
+            }
+            Some(_) => work.differs("topics.regex", TEXT),
+            None => {}
+        }
+    }
+
     pub(super) fn finish(&self, work: &mut Translation) {
         match (&self.pattern, &self.routes[..]) {
             (Some(pattern), _) => work.set("topic.pattern", pattern),

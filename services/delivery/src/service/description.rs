@@ -49,6 +49,9 @@ pub(super) fn add_reports(description: &mut Description, reports: &[&Report]) {
     if description.waiting_dead_letters > 0 {
         description.mostly_rejected = reports.iter().find_map(|it| it.mostly_rejected.clone());
     }
+    for field in reports.iter().flat_map(|it| &it.overflowed_fields) {
+        field.clone().add_to(&mut description.overflowed_fields);
+    }
     description.problems = problems(description);
 }
 
@@ -65,6 +68,7 @@ fn problems(description: &Description) -> Vec<String> {
     problems.extend(
         description.maintenance_error.iter().map(|why| format!("maintenance of the table fails: {why}")),
     );
+    problems.extend(description.overflow_problems());
     problems
 }
 

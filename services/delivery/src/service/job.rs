@@ -119,6 +119,7 @@ impl RunningJob {
             stopped_records: status.stopped_records.clone(),
             waiting_dead_letters: status.waiting_dead_letters,
             mostly_rejected: status.mostly_rejected.clone(),
+            overflowed_fields: [&status.overflowed_fields[..], &status.overflowed_in_resends].concat(),
             topics: status.topics.clone(),
             last_write: status.last_write.clone(),
         }

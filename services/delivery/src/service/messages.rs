@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use admin::deliveries::operations::transformed_topic;
 use admin::deliveries::{
-    Counts, Describe, Gap, LastWrite, Refusal, State, StoppedRecord, TopicDescription, Trial, Try, is_default,
+    Counts, Describe, Gap, LastWrite, OverflowedField, Refusal, State, StoppedRecord, TopicDescription,
+    Trial, Try, is_default,
 };
 use metadata::configs::Values;
 use metadata::deliveries::{DISMISS, Delivery, PENDING, RESEND, RESET, VERSION};
@@ -145,6 +146,8 @@ pub(super) struct Report {
     pub(super) waiting_dead_letters: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) mostly_rejected: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) overflowed_fields: Vec<OverflowedField>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) topics: Vec<TopicDescription>,
     #[serde(skip_serializing_if = "is_default")]

@@ -82,7 +82,7 @@ impl Rules<'_> {
 
     /// None if the record changes no table.
     fn fields_of(&self, routes: &Routes, record: &Record) -> Result<Option<Fields>, RowError> {
-        let changes = self.task.changes.as_ref();
+        let changes = self.task.changes(self.topic);
         let fields = match self.decoder.value(record)? {
             Decoded::Row { row, .. } => routes.fields_of(&row),
             Decoded::Tombstone if changes.is_some_and(|it| it.mode() == Mode::Upsert) => {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::deliveries::is_default;
+use admin::deliveries::{OverflowedField, is_default};
 use aws_lc_rs::digest::SHA256;
 use client::consumer::{Connections, Positions};
 use protocol::{Str, Uuid};
@@ -19,6 +19,8 @@ use super::staging::Staged;
 use crate::definition::Definition;
 
 const REASON_BYTES_MAX: usize = 250;
+/// The JSON of a header's known tables and overflowed fields. With it, the metadata of an offset stays below 4 KiB.
+const NAMES_BYTES_MAX: usize = 2250;
 
 /// A topic that a delivery reads, and the group of its offsets.
 #[derive(Clone)]
@@ -91,6 +93,11 @@ pub(super) struct Header {
     pub(super) mostly_rejected: Option<MostlyRejected>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) tables: KnownTables,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) overflowed: Overflowed,
+    /// Only for dead letters: the latest version of the definition that was a dismissal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) dismissed_in: u64,
     /// See `Batch::history`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) history: u64,
@@ -109,6 +116,20 @@ impl Header {
         Header { delivery_id, topic_id: topic_id.0, tasks, partitions, lanes, ..Header::default() }
     }
 
+    /// Counts the latest fields without their names until the others fit.
+    pub(super) fn limit_overflowed(&mut self) {
+        let fields = &mut self.overflowed.fields;
+        let mut unnamed = OverflowedField::default();
+        while !fields.is_empty()
+            && serde_json::json!((&self.tables, &fields)).to_string().len() > NAMES_BYTES_MAX
+        {
+            unnamed.rows += fields.pop().map_or(0, |it| it.rows);
+        }
+        if unnamed.rows > 0 {
+            unnamed.add_to(fields);
+        }
+    }
+
     pub(super) fn lane_count(&self) -> u32 {
         self.lanes.unwrap_or(self.tasks)
     }
@@ -121,6 +142,14 @@ impl Header {
     pub(super) fn partitions_of(&self, lane: u32, count: i32) -> impl Iterator<Item = i32> + use<> {
         (lane as i32..count).step_by(self.lane_count() as usize)
     }
+}
+
+/// The values that went to the overflow column since the last dismissal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Overflowed {
+    /// That of the definition when the latest ones were written.
+    pub(super) version: u64,
+    pub(super) fields: Vec<OverflowedField>,
 }
 
 /// A batch of which most records became dead letters.
@@ -301,6 +330,9 @@ impl Progress {
     /// The offsets of one lane, if this has the partitions of all.
     pub(super) fn positions_of(&self, lane: u32, topic: &str) -> Positions {
         let mut own = Progress { header: self.header.clone(), ..Progress::default() };
+        if lane > 0 {
+            own.header.overflowed = Overflowed::default();
+        }
         for partition in self.header.partitions_of(lane, self.header.partitions) {
             own.offsets.insert(partition, self.offsets.get(&partition).copied().unwrap_or(0));
             own.stops.extend(self.stops.get(&partition).map(|stop| (partition, stop.clone())));
@@ -338,6 +370,11 @@ mod tests {
         progress.stops.insert(0, Stop { since_ms: 0, reason, is_skipped: false, former_skips: 0 });
         (0..1000).for_each(|number| _ = progress.header.tables.admit(&[number.to_string()], 400));
         assert!(text(&progress).len() < 4096 - 500, "{}", text(&progress).len());
+        let field = |at| OverflowedField { field: format!("\"{at}"), rows: 2, ..OverflowedField::default() };
+        progress.header.overflowed.fields = (0..100).map(field).collect();
+        progress.header.limit_overflowed();
+        assert!(text(&progress).len() < 4096 - 400, "{}", text(&progress).len());
+        assert_eq!(progress.header.overflowed.fields.iter().map(|it| it.rows).sum::<u64>(), 200);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::background::Background;
 
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+const OVERFLOWED_FIELDS_MAX: usize = 300;
 const PANIC_WAIT: Duration = Duration::from_secs(30);
 
 struct Topic {
@@ -127,6 +128,7 @@ impl Topics {
         let mut is_starting = self.last_search.is_none();
         all.topics.clear();
         all.stopped_records.clear();
+        all.overflowed_fields.clear();
         all.maintenance_error = None;
         all.mostly_rejected = None;
         all.oldest_undelivered_ms = None;
@@ -140,12 +142,14 @@ impl Topics {
             errors.extend(own.error.as_ref().map(|error| error.after(&format!("topic {name}"))));
             is_starting |= own.step == Step::Starting;
             all.stopped_records.extend(own.stopped_records.iter().cloned());
+            all.overflowed_fields.extend(own.overflowed_fields.iter().cloned());
             all.maintenance_error = all.maintenance_error.take().or_else(|| own.maintenance_error.clone());
             all.mostly_rejected = all.mostly_rejected.take().or_else(|| own.mostly_rejected.clone());
             all.oldest_undelivered_ms =
                 all.oldest_undelivered_ms.into_iter().chain(own.oldest_undelivered_ms).min();
         }
         all.stopped_records.truncate(STOPPED_RECORDS_MAX);
+        all.overflowed_fields.truncate(OVERFLOWED_FIELDS_MAX);
         all.error = errors.into_iter().min_by_key(|error| !error.needs_action());
         // A topic that appears later does not make the task start again.
         if !is_starting {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::deliveries::{ColumnForecast, Outcome, Preview, TRIAL_TIME_MAX, TableForecast, Trial};
+use futures_util::FutureExt;
+use futures_util::future::join_all;
 use protocol::{CollectMap, Uuid};
 use rows::Value;
 use wire::client::{EARLIEST, LATEST};
@@ -43,6 +45,8 @@ struct DryRun {
     task: Arc<Shared>,
     /// With routes, it is that of the latest table.
     destination: Box<dyn Destination>,
+    /// Those that the delivery would read.
+    topics: Vec<String>,
     trial: Trial,
 }
 
@@ -54,7 +58,7 @@ impl Task {
         let deadline = clock.now() + TRIAL_TIME_MAX;
         let (task, destination) = Shared::new(self);
         let needs_records = count == 0 && task.splits_batches() && task.transform.is_none();
-        let mut run = DryRun { task, destination, trial: Trial::default() };
+        let mut run = DryRun { task, destination, topics: Vec::new(), trial: Trial::default() };
         let read = Box::pin(run.read(if needs_records { RECORDS_FOR_TEST } else { count }, is_reset));
         let late = |_| TaskError::Unavailable("the topic cannot be read in time".to_owned());
         let samples = clock.timeout_at(deadline, read).await.map_err(late)??;
@@ -92,6 +96,7 @@ impl DryRun {
                 self.destination = first;
             }
         }
+        self.topics = selected.keys().cloned().collect();
         Ok(selected)
     }
 
@@ -168,7 +173,35 @@ impl DryRun {
             let decoder = self.task.decoding(&of.topic).decoder(&[]).await?;
             decoder.declared_columns().map_err(|why| Failure::Refused(why.0))?;
         }
-        self.destination.test().await
+        self.destination.test().await?;
+        self.check_declarations().await
+    }
+
+    /// A declaration applies to the tables of all topics, so the error names each one that cannot follow it.
+    async fn check_declarations(&mut self) -> Result<(), Failure> {
+        if self.task.routes.is_none() || self.task.splits_batches() {
+            return self.destination.check_declarations().await;
+        }
+        let task = &*self.task;
+        let checks = self.topics.iter().filter_map(|topic| {
+            let mut destination = tables::open(task, topic, &[]).ok()?;
+            let check = async move { destination.check_declarations().await };
+            Some(task.in_turn(Box::pin(check)).map(move |result| (topic, result)))
+        });
+        let mut refusals = Vec::new();
+        for (topic, result) in join_all(checks.collect::<Vec<_>>()).await {
+            match result {
+                Err(Failure::Refused(why)) => {
+                    refusals.push(format!("{}: {why}", task.table_name(topic, &[])))
+                }
+                result => result?,
+            }
+        }
+        if refusals.is_empty() {
+            return Ok(());
+        }
+        refusals.push("column.types.TOPIC declares the types of only one topic".to_owned());
+        Err(Failure::Refused(refusals.join("; ")))
     }
 
     async fn try_events(&mut self, function: &Function, sample: &Sample) -> Result<Outcomes, TaskError> {
@@ -189,7 +222,7 @@ impl DryRun {
             pending.records.iter().map(|it| (place(it), Outcome::Filtered)).collect_map();
         transform(&task, pending).await?;
         let decoder = task.decoding(topic).decoder(&pending.records).await?;
-        if let Some(changes) = &task.changes {
+        if let Some(changes) = task.changes(topic) {
             pending.merge(changes, &decoder).await;
         }
         let rules = Rules {
@@ -211,6 +244,7 @@ impl DryRun {
             stops_at_rejection: false,
             is_sparse: task.splits_batches(),
             history: 0,
+            overflows: Default::default(),
         });
         for part in &mut parts {
             self.try_part(part).await;
@@ -238,6 +272,15 @@ impl DryRun {
         });
         part.rejections = Some(forecast.rejections);
         forecast.notes.into_iter().for_each(|text| self.note(text));
+        let counts = part.overflow_counts();
+        let fields: Vec<_> = counts.iter().map(|(field, rows)| format!("{field:?} ({rows})")).collect();
+        if !fields.is_empty() {
+            self.note(format!(
+                "these fields would have values in the overflow column: {}; declare them as json in column.types, or \
+                 set nested.values=json if their objects and arrays vary",
+                fields.join(", ")
+            ));
+        }
         if !forecast.columns.is_empty() {
             let Shared { routes, definition, .. } = &*self.task;
             let name = routes.as_ref().and_then(|it| it.label(&part.batch.plan.topic, &part.fields));
@@ -266,7 +309,8 @@ impl DryRun {
 
     /// For a row that the destination has not rejected.
     fn outcome(&self, batch: &Batch, record: &Record) -> Outcome {
-        let debezium = self.task.changes.as_ref().filter(|changes| changes.mode() == Mode::Debezium);
+        let debezium =
+            self.task.changes(&batch.plan.topic).filter(|changes| changes.mode() == Mode::Debezium);
         match (debezium.and_then(|it| it.change(&*batch.decoder, record).ok()), batch.decoder.value(record)) {
             (Some(Change::Upsert { row, .. }), _) | (None, Ok(Decoded::Row { row, .. })) => {
                 Outcome::Row(Value::Struct(row).to_json())

@@ -52,6 +52,9 @@ pub async fn reset_at(
             true => kafka.host.entropy().u64(),
             false => former.progress(0).map_or(0, |it| it.header.history),
         };
+        if !is_new {
+            header.overflowed = former.progress(0).unwrap_or_default().header.overflowed;
+        }
         let all = Progress { header, offsets, ..Progress::default() };
         for lane in 0..all.header.lane_count() {
             by_task

@@ -41,7 +41,7 @@ pub(super) struct Shared {
     pub(super) routes: Option<Arc<Routes>>,
     pub(super) function: Option<Arc<Function>>,
     /// None for appends.
-    pub(super) changes: Option<Changes>,
+    changes: Option<Changes>,
     pub(super) open_tables: Arc<Semaphore>,
     schemas: Option<Arc<dyn SchemaSource>>,
     turns: Semaphore,
@@ -79,7 +79,20 @@ impl Shared {
     }
 
     pub(super) fn decoding(&self, topic: &str) -> Decoding {
-        Decoding::new(topic, self.definition.decoding.clone(), self.schemas.clone())
+        let settings =
+            self.definition.by_topic.get(topic).map_or(&self.definition.decoding, |it| &it.decoding);
+        Decoding::new(topic, settings.clone(), self.schemas.clone())
+    }
+
+    /// None for appends.
+    pub(super) fn changes(&self, topic: &str) -> Option<&Changes> {
+        self.definition.by_topic.get(topic).map_or(&self.changes, |it| &it.changes).as_ref()
+    }
+
+    /// Empty if the delivery has only one table.
+    pub(super) fn table_name(&self, topic: &str, fields: &[String]) -> String {
+        let label = self.routes.as_ref().and_then(|routes| routes.label(topic, fields));
+        label.or_else(|| self.definition.has_pattern().then(|| format!("topic {topic}"))).unwrap_or_default()
     }
 
     pub(super) fn splits_batches(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The open destinations of one topic: usually one, or one for each table that its fields name.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -22,6 +22,16 @@ pub(super) struct Part {
     pub(super) batch: Batch,
     /// None until it is written.
     pub(super) rejections: Option<Vec<Rejection>>,
+}
+
+impl Part {
+    /// By field, the stored rows whose value is in the overflow column.
+    pub(super) fn overflow_counts(&self) -> BTreeMap<String, u64> {
+        let rejected: BTreeSet<usize> = self.rejections.iter().flatten().map(|it| it.index).collect();
+        let stop = rejected.first().filter(|_| self.batch.stops_at_rejection);
+        let end = stop.map_or(usize::MAX, |index| self.batch.record_start(*index));
+        self.batch.overflows.counts(|index| index < end && !rejected.contains(&index))
+    }
 }
 
 struct Table {

@@ -106,8 +106,9 @@ impl Counter {
         starts: &BTreeMap<i32, i64>,
         ends: &BTreeMap<i32, i64>,
     ) -> Result<u64, TaskError> {
-        let handled =
-            Lanes::read(&task.kafka, input, Scope::Overview).await?.progress(0).unwrap_or_default().offsets;
+        let Progress { header, offsets: handled, .. } =
+            Lanes::read(&task.kafka, input, Scope::Overview).await?.progress(0).unwrap_or_default();
+        task.status.send_modify(|status| status.overflowed_in_resends = header.overflowed.fields);
         let mut read_bytes = 0;
         for (&partition, &end) in ends {
             let start = starts[&partition].max(handled.get(&partition).copied().unwrap_or(0));

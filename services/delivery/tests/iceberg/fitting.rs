@@ -1,5 +1,9 @@
 //! Values that do not fit their columns, and the preview of a batch.
 
+use delivery::batch::Batch;
+use delivery::decoding::{Decoding, Settings};
+use delivery::destination::{Context, Failure};
+use delivery::options::Options;
 use serde_json::json;
 
 use crate::iceberg::columns::{COPY, type_of};
@@ -126,5 +130,105 @@ fn the_encodings_of_connect_fit_existing_columns_with_a_setting() {
         let expected =
             r#""1970-01-02" "2020-01-01T00:00:00" ["1970-01-01T00:00:01Z","2020-01-01T00:00:00Z"] "AQ==""#;
         assert_eq!(read(&context, &["d", "t", "l", "b"]).await[0], expected);
+    });
+}
+
+/// Writes with the settings also for the decoder, as the runner does.
+async fn write_declared(
+    settings: &[(&str, &str)],
+    context: &Context,
+    batch: Batch,
+) -> Result<Batch, Failure> {
+    let decoding = Settings::new(&mut Options::new(settings.iter().copied())).unwrap();
+    let decoder = Decoding::new("events", decoding, None).decoder(&batch.records).await.unwrap();
+    let batch = Batch { decoder: Box::new(decoder), ..batch };
+    assert_eq!(open(settings, context).write(&batch).await?, []);
+    Ok(batch)
+}
+
+const REWRITE: (&str, &str) = ("schema.rewrite", "true");
+
+#[test]
+fn a_column_that_is_declared_as_json_gets_its_values_back_from_the_overflow_column() {
+    simulate(1, |_, context| async move {
+        let values = [
+            r#"{"g":{"k":"a","c":[1.5]},"s":"x","n":1}"#,
+            r#"{"g":{"k":"b","c":[[2.5],1]},"s":[1],"n":"y"}"#,
+        ];
+        write_declared(&[NEW], &context, batch_of(0, 0, &values)).await.unwrap();
+        assert_eq!(read(&context, &["g"]).await, [r#"{"k":"a","c":[1.5]}"#, r#"{"k":"b","c":null}"#]);
+        let settings = [NEW, ("column.types", "g:json, s:json"), REWRITE];
+        let refusal = open(&settings[..2], &context).check_declarations().await.unwrap_err();
+        assert!(refusal.to_string().contains("schema.rewrite=true"), "{refusal}");
+        open(&settings, &context).check_declarations().await.unwrap();
+        let batch = write_declared(&settings, &context, one(2, json!({"g": 3}))).await.unwrap();
+        assert_eq!(batch.overflows.repaired(), ["g", "s"]);
+        let rows =
+            ["3 null null", r#"{"k":"a","c":[1.5]} "x" null"#, r#"{"k":"b","c":[[2.5],1]} [1] {"n":"y"}"#];
+        assert_eq!(read(&context, &["g", "s", "_overflow"]).await, rows);
+        // A task that has not done the rewrite learns of it too.
+        let batch = write_declared(&settings, &context, one(3, json!({"g": 4}))).await.unwrap();
+        assert_eq!(batch.overflows.repaired(), ["g", "s"]);
+    });
+}
+
+#[test]
+fn a_declaration_rounds_stored_values_only_if_the_user_asks() {
+    simulate(1, |_, context| async move {
+        let first = [NEW, ("column.types", "d:decimal(30,18)")];
+        write_declared(&first, &context, one(0, json!({"d": 1, "n": (1_i64 << 53) + 1, "small": 1})))
+            .await
+            .unwrap();
+        open(&[NEW, REWRITE, ("column.types", "small:double")], &context).check_declarations().await.unwrap();
+        let rounding = "rounding=true";
+        for (types, reason) in
+            [("d:double", rounding), ("n:double", rounding), ("n:timestamptz(ms)", "a new table")]
+        {
+            let refusal = open(&[NEW, REWRITE, ("column.types", types)], &context).check_declarations().await;
+            assert!(refusal.unwrap_err().to_string().contains(reason), "{types}");
+        }
+        let settings = [NEW, REWRITE, ("column.types", "n:double"), ("rounding", "true")];
+        let refusal =
+            write_declared(&settings[..3], &context, one(1, json!({"n": 0.5}))).await.err().unwrap();
+        assert!(refusal.to_string().contains("rounding=true"), "{refusal}");
+        assert_eq!(read(&context, &["n"]).await, ["9007199254740993"]);
+        write_declared(&settings, &context, one(1, json!({"n": 0.5}))).await.unwrap();
+    });
+}
+
+#[test]
+fn one_setting_keeps_nested_values_as_json() {
+    simulate(1, |_, context| async move {
+        let values = [r#"{"a":{"b":1},"l":[1]}"#, r#"{"a":{"b":[]},"l":"x"}"#];
+        let batch =
+            write_declared(&[NEW, ("nested.values", "json")], &context, batch_of(0, 0, &values)).await;
+        assert_eq!(batch.unwrap().overflows.counts(|_| true), [].into());
+        assert_eq!(read(&context, &["a", "l"]).await, [r#"{"b":1} [1]"#, r#"{"b":[]} "x""#]);
+    });
+}
+
+#[test]
+fn binary_keys_share_one_column_whether_or_not_they_are_valid_text() {
+    simulate(1, |_, context| async move {
+        let mut destination = open(&[NEW, ("mode", "upsert")], &context);
+        for (number, key) in (0..).zip([1, 200, 0x4141_4141_4141_4141_i64, 1]) {
+            let mut batch = one(number, json!({"n": number}));
+            batch.records[0].key = Some(key.to_be_bytes().to_vec().into());
+            assert_eq!(destination.write(&batch).await, Ok(Vec::new()));
+        }
+        assert_eq!(read(&context, &["n"]).await, ["1", "2", "3"]);
+    });
+}
+
+#[test]
+fn a_time_outside_of_a_day_is_rejected() {
+    simulate(1, |_, context| async move {
+        let schema =
+            json!({"type": "struct", "fields": [{"field": "t", "name": "io.debezium.time.MicroTime"}]});
+        let mut destination = open(&[NEW, ("overflow.column", "none")], &context);
+        for (number, (micros, rejected)) in (0..).zip([(0_i64, 0), (135_000_000_000, 1), (-1, 1)]) {
+            let batch = one(number, json!({"schema": schema, "payload": {"t": micros}}));
+            assert_eq!(destination.write(&batch).await.unwrap().len(), rejected, "{micros}");
+        }
     });
 }

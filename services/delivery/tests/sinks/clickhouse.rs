@@ -64,6 +64,17 @@ impl Drop for Server {
 }
 
 #[tokio::test]
+async fn a_query_returns_each_value_of_json_or_the_delivery_names_its_field() {
+    let Some(server) = Server::start() else { return };
+    for mut topic in host::sim::seeds(2).map(crate::sinks::values::Topic::of_json) {
+        let table = topic.name.clone();
+        let reported = topic.deliver(|| server.open_with(&table, &[])).await;
+        let settings = "SETTINGS output_format_json_quote_64bit_integers = 0";
+        topic.check(&server.sql(&format!("SELECT * FROM {table} {settings} FORMAT JSONEachRow")), reported);
+    }
+}
+
+#[tokio::test]
 async fn a_created_table_gets_new_columns_and_deduplicates() {
     let Some(server) = Server::start() else { return };
     let mut destination = server.open("a`b", "append");

@@ -11,6 +11,7 @@ mod objects;
 mod opensearch;
 mod postgres;
 mod runner;
+mod values;
 
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};

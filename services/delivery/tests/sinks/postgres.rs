@@ -100,6 +100,19 @@ fn open(port: u16, table: &str, settings: &[(&str, &str)]) -> Box<dyn Destinatio
     destination
 }
 
+#[tokio::test]
+async fn a_query_returns_each_value_or_the_delivery_names_its_field() {
+    let Some(server) = Server::start() else { return };
+    for mut topic in crate::sinks::values::Topic::all() {
+        let table = topic.name.clone();
+        let reported = topic.deliver(|| open(server.port, &table, &[NEW])).await;
+        topic.check(
+            &server.sql(&format!("SELECT to_jsonb(t) FROM {table} t")).await.replace(';', "\n"),
+            reported,
+        );
+    }
+}
+
 /// One server for all parts, because its start takes longer than they do.
 #[tokio::test]
 async fn a_real_server_stores_each_record_exactly_once() {

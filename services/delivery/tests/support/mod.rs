@@ -67,6 +67,7 @@ pub(crate) fn batch(number: u64, mut records: Vec<Record>) -> Batch {
         stops_at_rejection: false,
         is_sparse: false,
         history: 0,
+        overflows: Default::default(),
     }
 }
 

@@ -92,6 +92,7 @@ pub(super) fn details(delivery: &Description) -> Output {
         ("gaps", json!(delivery.gaps)),
         ("problems", json!(delivery.problems)),
         ("mostly_rejected", json!(delivery.mostly_rejected)),
+        ("overflowed_fields", json!(delivery.overflowed_fields)),
         ("stopped_records", json!(delivery.stopped_records)),
         ("topics", json!(delivery.topics)),
     ]);

@@ -61,6 +61,7 @@ pub(super) async fn dismiss(visit: Visit) -> Outcome {
         p {
             "This marks the records in " (topic_link(&visit, &delivery.dead_letter_topic()))
             " as handled. They stay in that topic, but a resend no longer delivers them."
+            " It also ends the problem of values in the overflow column."
         }
         (form::danger("Dismiss"))
     };

@@ -110,7 +110,7 @@ impl Draft {
         };
         // Iceberg cannot replace the element of a list alone.
         let is_replaced = matches!(&kind, Type::List(element) if element.id.is_none());
-        Column { name: self.name.clone(), kind, id: self.id.filter(|_| !is_replaced) }
+        Column { id: self.id.filter(|_| !is_replaced), ..Column::new(&self.name, kind) }
     }
 
     /// The type without its children, for messages.
@@ -203,6 +203,15 @@ impl Draft {
                 if precision <= PRECISION_MAX { Decimal { precision, scale } } else { Json }
             }
         }
+    }
+
+    pub(super) fn prefer_doubles(&mut self) {
+        let is_guess = !self.is_fixed && !self.is_declared && !self.has_large_integer;
+        if is_guess && self.shape == Shape::Primitive(Type::Long) {
+            self.shape = Shape::Primitive(Type::Double);
+        }
+        let keys = usize::from(self.shape == Shape::Map);
+        self.children.iter_mut().skip(keys).for_each(Draft::prefer_doubles);
     }
 
     pub(super) fn become_json(&mut self) {

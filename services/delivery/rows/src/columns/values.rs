@@ -1,7 +1,7 @@
 //! Finds a place for each value of a row: its column, a new or wider column, or the overflow column.
 //!
-//! The functions return the rest of a value, which has the shape of the value and only the parts that did not fit. It
-//! is null if everything has a column.
+//! The functions return the rest of a value, which has the shape of the value and only the fields that did not fit. It
+//! is null if everything has a column. A list or a map is stored completely or not at all.
 
 use std::mem::replace;
 
@@ -89,9 +89,10 @@ impl Change<'_> {
         }
     }
 
-    fn fit_item<'a>(&mut self, draft: &mut Draft, value: &mut Value<'a>, depth: usize) -> Rest<'a> {
+    /// Returns whether the whole item has a place.
+    fn fit_item(&mut self, draft: &mut Draft, value: &mut Value<'_>, depth: usize) -> Result<bool, Fault> {
         let outcome = self.fit(draft, value, depth + 1);
-        self.or_aside(outcome, value)
+        Ok(self.or_aside(outcome, value)?.is_null())
     }
 
     fn fit<'a>(&mut self, draft: &mut Draft, value: &mut Value<'a>, depth: usize) -> Rest<'a> {
@@ -107,11 +108,11 @@ impl Change<'_> {
         }
         // With an overflow column, one odd value does not turn a new column into JSON.
         let is_open = !draft.is_fixed && (self.rules.overflow.is_none() || draft.has_no_type());
-        let wanted = Shape::of_value(value);
+        let is_json = self.rules.has_nested_json && draft.shape == Shape::Unknown && is_nested(value);
+        let wanted = if is_json { Shape::Primitive(Type::Json) } else { Shape::of_value(value) };
         if is_open && !matches!(draft.shape, Shape::Primitive(_)) && draft.shape != wanted {
             self.reshape(draft, wanted, depth)?;
         }
-        let takes_objects = draft.takes_objects();
         match (&draft.shape, value) {
             (Shape::Primitive(kind), value) => {
                 let kind = kind.clone();
@@ -120,52 +121,58 @@ impl Change<'_> {
             (Shape::Struct, Value::Struct(row)) => {
                 self.fit_fields(&mut draft.children, row, depth + 1).map(Overflow::into_value)
             }
-            (Shape::List, Value::List(items)) => self.fit_list(&mut draft.children[0], items, depth),
-            (Shape::Map, Value::Map(entries)) => self.fit_map(&mut draft.children, entries, depth),
-            (_, Value::Struct(row)) if takes_objects => {
-                let mut overflow = Overflow::default();
-                for (name, value) in row {
-                    let rest = self.fit_item(&mut draft.children[1], value, depth);
-                    overflow.push(name.clone(), rest.map_err(|fault| fault.in_field(name))?);
+            (_, value) => {
+                let original = self.rules.overflow.map(|_| value.clone());
+                let is_complete = self.fit_items(draft, value, depth)?;
+                let Some(original) = original.filter(|_| !is_complete) else { return Ok(Value::Null) };
+                *value = Value::Null;
+                Ok(original)
+            }
+        }
+    }
+
+    /// Returns whether each item of a list or a map has a place.
+    fn fit_items(&mut self, draft: &mut Draft, value: &mut Value<'_>, depth: usize) -> Result<bool, Fault> {
+        let takes_objects = draft.takes_objects();
+        let mut is_complete = true;
+        match (&draft.shape, value) {
+            (Shape::List, Value::List(items)) => {
+                for (at, item) in items.iter_mut().enumerate() {
+                    is_complete &=
+                        self.fit_item(&mut draft.children[0], item, depth).map_err(|it| it.in_item(at))?;
                 }
-                Ok(overflow.into_value())
             }
-            (_, value) => Err(misfit(value, &draft.outer_type())),
+            (Shape::Map, Value::Map(entries)) => {
+                self.fit_keys(&mut draft.children[0], entries, depth)?;
+                for (key, item) in entries {
+                    let fits = self.fit_item(&mut draft.children[1], item, depth);
+                    is_complete &= fits.map_err(|fault| fault.in_field(&key.text()))?;
+                }
+            }
+            (_, Value::Struct(row)) if takes_objects => {
+                for (name, item) in row {
+                    is_complete &=
+                        self.fit_item(&mut draft.children[1], item, depth).map_err(|it| it.in_field(name))?;
+                }
+            }
+            (_, value) => return Err(misfit(value, &draft.outer_type())),
         }
+        Ok(is_complete)
     }
 
-    fn fit_list<'a>(&mut self, element: &mut Draft, items: &mut [Value<'a>], depth: usize) -> Rest<'a> {
-        let mut rests = Vec::new();
-        for (at, item) in items.iter_mut().enumerate() {
-            let rest = self.fit_item(element, item, depth).map_err(|fault| fault.in_item(at))?;
-            if !rest.is_null() {
-                rests.resize(at, Value::Null);
-                rests.push(rest);
-            }
-        }
-        Ok(if rests.is_empty() { Value::Null } else { Value::List(rests) })
-    }
-
-    /// The keys come first, because one that does not fit puts the whole map aside.
-    fn fit_map<'a>(
+    fn fit_keys(
         &mut self,
-        drafts: &mut [Draft],
-        entries: &mut [(Value<'a>, Value<'a>)],
+        draft: &mut Draft,
+        entries: &mut [(Value<'_>, Value<'_>)],
         depth: usize,
-    ) -> Rest<'a> {
-        for (key, _) in entries.iter_mut() {
+    ) -> Result<(), Fault> {
+        for (key, _) in entries {
             if key.is_null() {
                 return Err(null_key());
             }
-            self.with_key(&mut drafts[0], |change, draft| change.fit(draft, key, depth + 1).map(drop))?;
+            self.with_key(draft, |change, draft| change.fit(draft, key, depth + 1).map(drop))?;
         }
-        let mut rests = Vec::new();
-        for (key, value) in entries {
-            let rest =
-                self.fit_item(&mut drafts[1], value, depth).map_err(|fault| fault.in_field(&key.text()))?;
-            rests.extend((!rest.is_null()).then(|| (key.clone(), rest)));
-        }
-        Ok(if rests.is_empty() { Value::Null } else { Value::Map(rests) })
+        Ok(())
     }
 
     /// Tries what changes least first. An open column can become text or JSON, so its values need no conversion.
@@ -190,7 +197,7 @@ impl Change<'_> {
         // One time that is out of range must not turn the column of a new table into text.
         let is_odd_time = draft.is_declared
             && matches!(kind, Type::Time | Type::Timestamp { .. })
-            && matches!(value, Value::Long(_) | Value::Number(_));
+            && matches!(value, Value::Long(_) | Value::Number(_) | Value::Time { .. });
         match (value.rounded(kind), wider) {
             (Some(rounded), _) if self.rules.rounds => *value = rounded,
             (Some(rounded), _) if self.rules.overflow.is_some() => return Ok(replace(value, rounded)),

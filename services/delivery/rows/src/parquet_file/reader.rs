@@ -241,7 +241,7 @@ impl Field {
             Nesting::Map => Type::Map(Box::new([child(0, "key")?, child(1, "value")?])),
             Nesting::Struct => Type::Struct(self.children.iter().map(Field::to_column).collect::<Read<_>>()?),
         };
-        Ok(Column { name: self.name.clone(), kind, id: self.id })
+        Ok(Column { id: self.id, ..Column::new(&self.name, kind) })
     }
 }
 

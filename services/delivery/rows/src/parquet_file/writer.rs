@@ -122,6 +122,11 @@ impl ParquetWriter {
         &self.columns
     }
 
+    /// See `Columns::overflowed`.
+    pub fn overflowed(&self) -> &[String] {
+        self.growing.as_ref().map_or(&[], Columns::overflowed)
+    }
+
     #[inline]
     fn buffer(&mut self, row: &Row<'_>) -> Result<(), RowError> {
         if self.failure.is_some() {

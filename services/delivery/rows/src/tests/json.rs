@@ -36,8 +36,6 @@ fn invalid_json_is_rejected() {
         "\"a",
         "\"\n\"",
         r#""\x""#,
-        r#""\ud800""#,
-        r#""\udc00""#,
         r#""\u+123""#,
         "\"\\u00é\"",
         "1\0",
@@ -52,14 +50,7 @@ fn invalid_json_is_rejected() {
 
 #[test]
 fn an_invalid_escape_is_reported_with_its_position() {
-    let cases = [
-        (r"\x", 2),
-        (r"\u12", 2),
-        (r"\ud800", 6),
-        (r"\udc00\u0041", 6),
-        (r"\ud800\u1", 8),
-        (r"\ud800\u0041", 12),
-    ];
+    let cases = [(r"\x", 2), (r"\u12", 2), (r"\ud800\u1", 8)];
     for (escape, at) in cases {
         let error = parse_json(format!("\"{escape}\"").as_bytes()).unwrap_err().0;
         assert!(error.starts_with(&format!("invalid JSON at byte {at}:")), "{escape}: {error}");
@@ -67,11 +58,17 @@ fn an_invalid_escape_is_reported_with_its_position() {
 }
 
 #[test]
-fn repeated_names_and_oversized_values_are_rejected() {
-    let error = |text: &str| parse_json(text.as_bytes()).unwrap_err().0;
-    assert_eq!(error(r#"{"x":[{"a":1,"\u0061":2}]}"#), "field x[0].a: the name occurs twice");
+fn a_repeated_name_has_its_last_value_and_half_a_character_is_replaced() {
+    assert_eq!(value(r#"{"x":[{"a":1,"b":0,"\u0061":2}]}"#).to_json(), r#"{"x":[{"a":2,"b":0}]}"#);
     let wide: String = (0..100).map(|at| format!("\"n{at}\":0,")).collect();
-    assert_eq!(error(&format!("{{{wide}\"n70\":1}}")), "field n70: the name occurs twice");
+    let expected = format!("{{{}}}", wide.trim_end_matches(',')).replace("\"n70\":0", "\"n70\":1");
+    assert_eq!(value(&format!("{{{wide}\"n70\":1}}")).to_json(), expected);
+    assert_eq!(value(r#""a\ud83d""#).as_str(), Some("a\u{fffd}"));
+}
+
+#[test]
+fn oversized_values_are_rejected() {
+    let error = |text: &str| parse_json(text.as_bytes()).unwrap_err().0;
     value(&("[".repeat(64) + &"]".repeat(64)));
     assert!(error(&"[".repeat(100_000)).ends_with("more than 64 levels"));
     assert!(error(&format!("[{}0]", "0,".repeat(500_000))).ends_with("more than 500000 values"));

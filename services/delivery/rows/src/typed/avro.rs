@@ -6,10 +6,10 @@ use schemas::temporal;
 use super::{ConnectType, Expansion, Mapping, Size, large_decimal, weight};
 use crate::column::{COLUMNS_MAX, find_from};
 use crate::fault::Fault;
-use crate::fit::parse;
+use crate::fit::{DAY_MICROS, parse};
 use crate::json_parser::check_unique;
 use crate::number::from_big_endian;
-use crate::{Column, Type, Value};
+use crate::{Column, Form, Type, Value};
 
 const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
 
@@ -90,6 +90,26 @@ pub(super) fn convert_times(types: &Types, id: TypeId, value: &mut Value<'_>) {
     }
 }
 
+fn column(name: &str, types: &Types, mapping: Mapping, id: TypeId, tree: &mut Expansion<TypeId>) -> Column {
+    let mut of = without_null(types, id);
+    while let Kind::Array(item) | Kind::Map(item) = &of.kind {
+        of = without_null(types, *item);
+    }
+    let form = match (&of.kind, logical_of(of, mapping)) {
+        _ if connect_type(of, mapping).is_some() => Form::Plain,
+        (Kind::Union(_), _) => Form::Union,
+        (Kind::String | Kind::Bytes, None) => Form::Text,
+        (_, Some(Logical::Date)) => Form::Count { unit_micros: DAY_MICROS },
+        (_, Some(Logical::Time(unit) | Logical::Timestamp(unit) | Logical::LocalTimestamp(unit)))
+            if unit != TimeUnit::Nanos =>
+        {
+            Form::Count { unit_micros: unit.nanos() as i64 / 1000 }
+        }
+        _ => Form::Plain,
+    };
+    Column::new(name, column_type(types, mapping, id, tree)).with_form(form)
+}
+
 fn column_type(types: &Types, mapping: Mapping, id: TypeId, tree: &mut Expansion<TypeId>) -> Type {
     let of = &types[id];
     if let Some(connect) = connect_type(of, mapping) {
@@ -115,22 +135,14 @@ fn column_type(types: &Types, mapping: Mapping, id: TypeId, tree: &mut Expansion
         (Kind::Record(record), _) => {
             nested(weight(record.fields.iter().map(|field| &*field.name)), &|tree| {
                 let fields = record.fields.iter();
-                Type::Struct(
-                    fields
-                        .map(|field| {
-                            Column::new(&field.name, column_type(types, mapping, field.type_id, tree))
-                        })
-                        .collect(),
-                )
+                Type::Struct(fields.map(|it| column(&it.name, types, mapping, it.type_id, tree)).collect())
             })
         }
         (Kind::Union(branches), _) => match choices(types, branches).collect::<Vec<_>>()[..] {
             [only] => column_type(types, mapping, only, tree),
             ref several => nested(weight(several.iter().map(|id| types[*id].name())), &|tree| {
-                let column = |id: &TypeId| {
-                    Column::new(branch_name(&types[*id]), column_type(types, mapping, *id, tree))
-                };
-                Type::Struct(several.iter().map(column).collect())
+                let branch = |id: &TypeId| column(&branch_name(&types[*id]), types, mapping, *id, tree);
+                Type::Struct(several.iter().map(branch).collect())
             }),
         },
     }
@@ -287,7 +299,6 @@ impl<'a> Decoder<'a> {
 
 /// A number outside the range of its logical type stays a number.
 fn from_integer(logical: Option<Logical>, number: i64) -> Value<'static> {
-    const DAY_MICROS: i64 = 86_400_000_000;
     let micros = |unit: TimeUnit| number.checked_mul(unit.nanos() as i64 / 1000);
     let text =
         |format: fn(i128) -> Option<String>| format(number.into()).map(|text| Value::String(text.into()));

@@ -10,10 +10,9 @@ use schemas::temporal::{self, NANOS_PER_SECOND};
 use super::large_decimal;
 use crate::column::PRECISION_MAX;
 use crate::fault::Fault;
-use crate::fit::parse;
+use crate::fit::{DAY_MICROS, parse};
 use crate::{Type, Value, field, from_big_endian};
 
-const DAY_MICROS: i64 = 86_400_000_000;
 /// A longer string of bits is not padded. An empty value could otherwise become a large text.
 const PADDED_BITS_MAX: usize = 1024;
 /// The microseconds by which PostgreSQL's driver means `-infinity` and `infinity`.

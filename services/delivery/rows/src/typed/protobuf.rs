@@ -9,7 +9,7 @@ use super::{Expansion, Size, large_decimal, weight};
 use crate::fault::Fault;
 use crate::fit::{parse, whole_micros};
 use crate::number::from_big_endian;
-use crate::{Column, Row, Type, Value};
+use crate::{Column, Form, Row, Type, Value};
 
 /// A message, or the number of one of its repeated fields.
 type Tree<'t> = Expansion<(&'t str, u32)>;
@@ -35,12 +35,23 @@ fn message_type<'t>(types: &'t Types, message: &'t Message, tree: &mut Tree<'t>)
             weight(message.fields.iter().map(|field| &*field.name)),
             |tree| {
                 let column = |field: &'t Field| {
-                    Some(Column::new(&field.name, field_type(types, message, field, tree)?))
+                    let kind = field_type(types, message, field, tree)?;
+                    Some(Column::new(&field.name, kind).with_form(form(types, field)))
                 };
                 Some(Type::Struct(message.fields.iter().filter_map(column).collect()))
             },
         )?,
     })
+}
+
+fn form(types: &Types, field: &Field) -> Form {
+    let is_time =
+        |id| matches!(types.message(id).well_known, Some(WellKnown::Timestamp | WellKnown::TimeOfDay));
+    match types.map_fields(field).map_or(field.kind, |(_, value)| value.kind) {
+        Kind::String | Kind::Bytes => Form::Text,
+        Kind::Message(id) if is_time(id) => Form::Nanoseconds,
+        _ => Form::Plain,
+    }
 }
 
 fn field_type<'t>(

@@ -122,7 +122,7 @@ impl<'a> Upserts<'a> {
     fn steps(&mut self, index: usize) -> Result<Vec<Step>, RowError> {
         let Upserts { destination, stored, batch, checks_order, .. } = *self;
         let record = &batch.records[index];
-        let (change, position) = destination.rules.changes.ordered(&*batch.decoder, record)?;
+        let (change, position) = stored.table.change(&destination.rules, &*batch.decoder, record)?;
         let mut step = |operation, row: Row<'_>| {
             let row = stored.encode(&destination.rules, row, batch.decoder.has_schema(record))?;
             let key = row.values(stored.format, &stored.key);

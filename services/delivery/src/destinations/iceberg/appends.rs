@@ -87,7 +87,11 @@ impl<'a> Appends<'a> {
         }
         row.truncate(length);
         self.shape.fit(row, columns, self.target.has_schema(index))?;
-        if self.shape.has_changed { Ok(false) } else { self.push(index, row) }
+        if self.shape.has_changed {
+            return Ok(false);
+        }
+        self.target.batch.overflows.note(index, self.shape.overflowed());
+        self.push(index, row)
     }
 
     #[inline]

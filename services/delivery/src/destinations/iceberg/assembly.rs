@@ -120,7 +120,7 @@ impl<'a> Assembly<'a> {
         let aside =
             overflow.into_iter().flat_map(|it| it.into_row("")).find(|it| it.0 == name || it.0 == field);
         match (rows::field(row, name), aside) {
-            (Some(value), Some((_, aside))) => Some(joined(value.clone(), aside.into_owned())),
+            (Some(value), Some((_, aside))) => Some(rows::joined(value.clone(), aside.into_owned())),
             (None, Some((_, aside))) => Some(aside.into_owned()),
             (value, None) => value.cloned(),
         }
@@ -156,29 +156,5 @@ impl<'a> Assembly<'a> {
         self.shape.fit(&mut row, None, self.target.has_schema(draft.index))?;
         self.target.origin.add_to(&mut row, &self.target.batch.records[draft.index]);
         Ok(row)
-    }
-}
-
-/// Puts the parts of a value back that went to the overflow column.
-fn joined(value: Value<'static>, aside: Value<'static>) -> Value<'static> {
-    match (value, aside) {
-        (value, Value::Null) => value,
-        (Value::Struct(mut fields), Value::Struct(others)) => {
-            for (name, other) in others {
-                let own =
-                    fields.iter().position(|it| it.0 == name).map_or(Value::Null, |at| fields.remove(at).1);
-                fields.push((name, joined(own, other)));
-            }
-            Value::Struct(fields)
-        }
-        (Value::Map(entries), aside @ Value::Struct(_)) => {
-            let fields = entries.into_iter().map(|(key, value)| (key.text().into_owned().into(), value));
-            joined(Value::Struct(fields.collect()), aside)
-        }
-        (Value::List(items), Value::List(others)) if others.len() <= items.len() => {
-            let others = others.into_iter().chain(std::iter::repeat(Value::Null));
-            Value::List(items.into_iter().zip(others).map(|(item, other)| joined(item, other)).collect())
-        }
-        (_, aside) => aside,
     }
 }

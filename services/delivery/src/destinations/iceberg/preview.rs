@@ -48,12 +48,6 @@ fn notes(target: &Target<'_>, selection: &Selection) -> Vec<String> {
     let replaced = selection.replaced_columns(target).into_iter();
     let mut notes: Vec<_> =
         replaced.map(|name| format!("the table would be rewritten to change the type of {name:?}")).collect();
-    if let Some(name) = target.settings.fitting.overflow.as_ref().filter(|_| selection.overflows > 0) {
-        notes.push(format!(
-            "{} of the records would have values in the column {name}; column.types may help",
-            selection.overflows
-        ));
-    }
     let has_limit = target
         .settings
         .maintenance

@@ -58,6 +58,22 @@ impl<'a> Target<'a> {
         self.settings.changes.change(&*self.batch.decoder, &self.batch.records[index])
     }
 
+    /// For a batch that the table already has.
+    pub(super) async fn note_overflows(&self) {
+        let mut shape = Shape::new(self.settings, self.base, &self.schema, &self.key_columns, Growth::None);
+        for index in 0..self.batch.records.len() {
+            share_thread(index).await;
+            if let Ok(Change::Append { mut row, columns } | Change::Upsert { mut row, columns, .. }) =
+                self.change(index)
+            {
+                shape.follow(&mut row, columns);
+                if shape.fit(&mut row, None, self.has_schema(index)).is_ok() {
+                    self.batch.overflows.note(index, shape.overflowed());
+                }
+            }
+        }
+    }
+
     pub(super) fn has_schema(&self, index: usize) -> bool {
         self.batch.decoder.has_schema(&self.batch.records[index])
     }
@@ -71,8 +87,6 @@ pub(super) struct Selection {
     pub(super) partitions: Vec<Partition>,
     pub(super) effects: Effects,
     pub(super) rejections: Vec<Rejection>,
-    /// The number of records with a value in the overflow column.
-    pub(super) overflows: usize,
 }
 
 /// Decides on one change after the other.
@@ -84,7 +98,6 @@ struct Selector<'a> {
     appended: Vec<Draft>,
     /// Numbers the partitions, so that a record need not hold a copy of its own.
     numbers: BTreeMap<Partition, usize>,
-    overflows: usize,
 }
 
 impl<'a> Selector<'a> {
@@ -172,9 +185,8 @@ impl<'a> Selector<'a> {
             }
         };
         let partition = self.shape.fit_if(&mut row, columns, target.has_schema(index), place)?;
+        target.batch.overflows.note(index, self.shape.overflowed());
         self.shape.count(&target.batch.records[index]);
-        let overflow = target.settings.fitting.overflow.as_deref();
-        self.overflows += usize::from(row.last().is_some_and(|it| Some(&*it.0) == overflow));
         let count = self.numbers.len();
         let partition = partition.map(|it| *self.numbers.entry(it).or_insert(count));
         Ok(Draft { index, base: Source::Record(index), kept, partition })
@@ -197,7 +209,6 @@ impl Selection {
             history: History::new(table, settings.changes.keeps_positions()),
             appended: Vec::new(),
             numbers: BTreeMap::new(),
-            overflows: 0,
         };
         for (key, position) in early.values() {
             // No row has a key that does not fit the table.
@@ -220,7 +231,7 @@ impl Selection {
                 }
             }
         }
-        let Selector { shape, history, appended: mut rows, numbers, overflows, .. } = selector;
+        let Selector { shape, history, appended: mut rows, numbers, .. } = selector;
         assert!(
             history.rows.keys().all(|key| history.effects.removes(table, *key)),
             "a key keeps only one row"
@@ -235,7 +246,6 @@ impl Selection {
             partitions: partitions.into_values().collect(),
             effects: history.effects,
             rejections,
-            overflows,
         }
     }
 

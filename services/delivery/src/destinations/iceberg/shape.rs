@@ -1,5 +1,7 @@
 //! Fits rows to the columns of a table, and changes the columns in ways that Iceberg or a rewrite accepts.
 
+use std::collections::BTreeSet;
+
 use iceberg::{Guesses, Key, Metadata, Schema};
 use rows::{Column, Columns, Growth, Row, RowError, Rules, Type, Value};
 
@@ -7,6 +9,8 @@ use super::inference::Inference;
 use super::origin::{ORIGIN, check_reserved, with_origin_columns};
 use super::settings::Settings;
 use crate::batch::Record;
+use crate::changes::{Mode, WHOLE_KEY};
+use crate::destination::Failure;
 
 /// The number of record schemas that are recognized without comparing them again.
 const SCHEMAS_MAX: usize = 8;
@@ -100,6 +104,7 @@ impl<'a> Shape<'a> {
     /// Gives the fields of a key the names of their columns, and numbers the form that a text column stores.
     pub(super) fn key_of(&self, key: &mut Row<'_>, columns: &[Column]) -> Result<Key, RowError> {
         self.settings.decode_row(key, columns);
+        match_whole_key(key, columns);
         for (name, value) in key.iter_mut() {
             let Some(column) = columns.iter().find(|it| self.settings.is_same_name(&it.name, name)) else {
                 continue;
@@ -124,7 +129,13 @@ impl<'a> Shape<'a> {
     /// Replaces the columns whose type the record's schema has changed, and converts the values of an earlier schema.
     /// Returns whether the schema was new.
     pub(super) fn follow(&mut self, row: &mut Row<'_>, schema: Option<&'a [Column]>) -> bool {
-        let Some(schema) = schema.filter(|_| self.follows_types) else { return false };
+        let Some(schema) = schema else { return false };
+        let is_new = self.follows_types && self.follow_types(row, schema);
+        rows::keep_forms(row, schema, &self.columns, &self.key);
+        is_new
+    }
+
+    fn follow_types(&mut self, row: &mut Row<'_>, schema: &'a [Column]) -> bool {
         let known = self.schemas.iter().position(|it| std::ptr::eq(it.0, schema));
         if known.is_none() {
             self.add_schema(schema);
@@ -142,19 +153,18 @@ impl<'a> Shape<'a> {
     fn add_schema(&mut self, schema: &'a [Column]) {
         let mut casts = Vec::new();
         let mut has_replaced = false;
-        for column in &mut self.columns {
+        for at in 0..self.columns.len() {
+            let column = &self.columns[at];
             let Some(field) = schema.iter().find(|it| self.settings.is_same_name(&column.name, &it.name))
             else {
                 continue;
             };
-            let is_usable =
-                |it: &Column| !self.key.contains(&it.name) || !matches!(it.kind, Type::Double | Type::Json);
-            let may_change = self.growth != Growth::None && !self.pinned.contains(&column.name);
-            if let Some(new) = iceberg::retyped(column, &field.kind).filter(|it| may_change && is_usable(it))
-            {
-                *column = new;
+            let new = self.declared(column).or_else(|| iceberg::retyped(column, &field.kind));
+            if let Some(new) = new.filter(|new| self.may_become(new)) {
+                self.columns[at] = new;
                 has_replaced = true;
             }
+            let column = &self.columns[at];
             casts.extend(iceberg::retyped(field, &column.kind).map(|_| column.clone()));
         }
         // An open column would become JSON if an earlier schema came after a later one.
@@ -166,6 +176,58 @@ impl<'a> Shape<'a> {
         self.has_changed |= has_replaced;
         self.schemas.truncate(if has_replaced { 0 } else { SCHEMAS_MAX - 1 });
         self.schemas.insert(0, (schema, casts));
+    }
+
+    fn may_become(&self, new: &Column) -> bool {
+        let is_usable = !self.key.contains(&new.name) || !matches!(new.kind, Type::Double | Type::Json);
+        is_usable && self.growth != Growth::None && !self.pinned.contains(&new.name)
+    }
+
+    fn declared_type(&self, column: &Column) -> Option<&Type> {
+        let mut declared = self.settings.fitting.declared.iter();
+        declared.find(|it| self.settings.is_same_name(&column.name, &it.name)).map(|it| &it.kind)
+    }
+
+    /// The replacement of a column that lacks its declared type.
+    fn declared(&self, column: &Column) -> Option<Column> {
+        // Debezium sends JSON as text, so such a column already has it.
+        let has_json = self.settings.changes.mode() == Mode::Debezium && column.kind == Type::String;
+        iceberg::retyped_as_declared(column, self.declared_type(column)?).filter(|_| !has_json)
+    }
+
+    /// See `Destination::check_declarations` and `Table::columns_beyond_double`.
+    pub(super) fn check_declarations(&self, wide_ids: &BTreeSet<i32>) -> Result<(), Failure> {
+        let may_round = |old: &Column, new: &Column| match (&old.kind, &new.kind) {
+            (Type::Decimal { precision, .. }, Type::Double) => *precision > 15,
+            (Type::Long, Type::Double) => old.id.is_some_and(|id| wide_ids.contains(&id)),
+            _ => false,
+        };
+        for column in &self.columns {
+            let Some(wanted) = self.declared_type(column) else { continue };
+            let fault = match self.declared(column) {
+                None if can_hold(&column.kind, wanted) => continue,
+                Some(new)
+                    if !self.settings.fitting.rounds && iceberg::has_change(column, &new, &may_round) =>
+                {
+                    "would round its stored values, which needs rounding=true"
+                }
+                Some(new) if self.may_become(&new) && self.follows_types => continue,
+                Some(new) if self.may_become(&new) => {
+                    "needs a rewrite of the table, which schema.rewrite=true permits"
+                }
+                _ => "needs a new table",
+            };
+            return Err(Failure::Refused(format!(
+                "the column {:?} has the type {}, and its type in column.types {fault}",
+                column.name, column.kind
+            )));
+        }
+        Ok(())
+    }
+
+    /// See `Columns::overflowed`.
+    pub(super) fn overflowed(&self) -> &[String] {
+        self.drafts.overflowed()
     }
 
     /// Changes the row and the columns so that they fit.
@@ -190,6 +252,9 @@ impl<'a> Shape<'a> {
             self.drop_unknown_fields(row, &self.columns);
         }
         self.settings.decode_row(row, &self.columns);
+        if self.key == [WHOLE_KEY] {
+            match_whole_key(row, &self.columns);
+        }
         let mut rules = Rules { key: &self.key, ..self.settings.fitting.rules(has_schema) };
         rules.overflow = rules.overflow.filter(|_| self.may_overflow);
         match rules.overflow {
@@ -290,4 +355,36 @@ impl<'a> Shape<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether a column stores the values of a declared type without being replaced.
+fn can_hold(stored: &Type, declared: &Type) -> bool {
+    let is_number =
+        |it: &Type| matches!(it, Type::Int | Type::Long | Type::Float | Type::Double | Type::Decimal { .. });
+    let holds_child = |child: &Column| {
+        let own = stored.children().iter().find(|it| rows::is_equal_without_case(&it.name, &child.name));
+        own.is_none_or(|own| can_hold(&own.kind, &child.kind))
+    };
+    match (stored, declared) {
+        (Type::Json, _) => true,
+        (Type::String, _) => declared.children().is_empty() && *declared != Type::Bytes,
+        (Type::List(_), Type::List(_))
+        | (Type::Map(_), Type::Map(_))
+        | (Type::Struct(_), Type::Struct(_)) => declared.children().iter().all(holds_child),
+        _ => stored == declared || is_number(stored) && is_number(declared),
+    }
+}
+
+/// A record's key without fields is text or bytes, depending on its content. Its column has one type for all.
+fn match_whole_key(row: &mut Row<'_>, columns: &[Column]) {
+    let Some(column) = columns.iter().find(|it| it.name == WHOLE_KEY) else { return };
+    let Some((_, value)) = row.iter_mut().find(|it| it.0 == WHOLE_KEY) else { return };
+    *value = match (&*value, &column.kind) {
+        (Value::String(text), Type::Bytes) => Value::Bytes(text.as_bytes().to_vec().into()),
+        (Value::Bytes(bytes), Type::String) => match str::from_utf8(bytes) {
+            Ok(text) => Value::String(text.to_owned().into()),
+            Err(_) => return,
+        },
+        _ => return,
+    };
 }

@@ -4,14 +4,14 @@ use std::io;
 
 use bytes::Bytes;
 use rows::{
-    Column, Columns, Compression, Fitting, ParquetError, ParquetWriter, Projection, Row, RowError, Rules,
+    Column, Columns, Compression, Fitting, Growth, ParquetError, ParquetWriter, Projection, Row, RowError,
     Type,
 };
 
 use super::compression::{Codec, Compressor};
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::payload::Payload;
+use crate::destinations::payload::{Payload, is_other_json};
 use crate::fitting;
 use crate::options::{Choice, Flag, Options, Pairs, SettingError, settings};
 use crate::unpacking::{PARTS_MAX, json_documents};
@@ -102,13 +102,15 @@ impl Format {
         }
     }
 
-    /// Encodes the first of these records, until the file takes `bytes_max` of memory.
+    /// Encodes the first of these records, until the file takes `bytes_max` of memory. A Parquet file starts with
+    /// the `shared` columns. Without any, it has columns of its own.
     pub(super) async fn encode(
         &self,
         payload: &Payload,
         batch: &Batch,
         indexes: &[usize],
         bytes_max: usize,
+        shared: Option<&[Column]>,
     ) -> Result<File, Failure> {
         let mut source = Source { payload, batch, indexes, bytes_max, file: File::default() };
         let bytes = match *self {
@@ -120,7 +122,7 @@ impl Format {
                 source.fixed_parquet(compression, projection).await.map_err(|why| why.to_string())
             }
             Format::Parquet(compression, ref fitting) => {
-                source.parquet(compression, fitting).await.map_err(|why| why.to_string())
+                source.parquet(compression, fitting, shared).await.map_err(|why| why.to_string())
             }
         };
         let bytes = bytes.map_err(|why| Failure::Refused(format!("cannot encode a file: {why}")))?;
@@ -137,12 +139,8 @@ pub(super) struct File {
     pub(super) rejections: Vec<Rejection>,
     /// Only for Parquet.
     pub(super) columns: Vec<Column>,
-    pub(super) overflowing_rows: usize,
-}
-
-/// Whether valid JSON is something else than an object.
-fn is_other_json(text: &[u8]) -> bool {
-    !text.trim_ascii_end().ends_with(b"}")
+    /// The file is empty, because the shared columns must grow first.
+    pub(super) lacks_columns: bool,
 }
 
 struct Source<'a> {
@@ -211,10 +209,7 @@ impl Source<'_> {
         let mut convert = |record: &Record, writes: bool| -> Result<(), RowError> {
             let Some((row, _)) = self.payload.row(self.batch, record)? else { return Ok(()) };
             // The decoder has made a row of it, whose only field would be dropped.
-            if record.value.as_ref().is_some_and(|it| is_other_json(it))
-                && !self.batch.decoder.has_expression()
-                && !self.batch.decoder.has_schema(record)
-            {
+            if is_other_json(self.batch, record) {
                 return Err(RowError("the value is not a JSON object".to_owned()));
             }
             let row = projection.apply(row, columns)?;
@@ -233,8 +228,14 @@ impl Source<'_> {
         Ok(())
     }
 
-    async fn parquet(&mut self, compression: Compression, fitting: &Fitting) -> Result<Bytes, ParquetError> {
-        let mut writer = ParquetWriter::growing(Columns::default(), compression);
+    async fn parquet(
+        &mut self,
+        compression: Compression,
+        fitting: &Fitting,
+        shared: Option<&[Column]>,
+    ) -> Result<Bytes, ParquetError> {
+        let columns = shared.map_or_else(Columns::default, |columns| Columns::existing(columns, Growth::Add));
+        let mut writer = ParquetWriter::growing(columns, compression);
         let mut empty = Vec::new();
         while let Some(index) = self.next_index(writer.size_bytes()) {
             share_thread(self.file.records).await;
@@ -243,6 +244,10 @@ impl Source<'_> {
                 Ok(_) => {}
                 Err(RowError(reason)) => self.file.rejections.push(Rejection { index, reason }),
             }
+        }
+        if shared.is_some_and(|columns| columns != writer.columns()) {
+            self.file.lacks_columns = true;
+            return Ok(Bytes::new());
         }
         if let Some(name) =
             fitting.overflow.as_ref().filter(|_| writer.columns().is_empty() && writer.rows() > 0)
@@ -270,14 +275,31 @@ impl Source<'_> {
         fitting: &Fitting,
     ) -> Result<bool, RowError> {
         let record = &self.batch.records[index];
-        let Some((mut row, columns)) = self.payload.row(self.batch, record)? else { return Ok(false) };
-        let rules = Rules {
-            key: self.payload.added_fields(),
-            ..fitting.rules(self.batch.decoder.has_schema(record))
-        };
-        writer.push_fitted(&mut row, columns, &rules)?;
-        self.file.overflowing_rows +=
-            usize::from(row.last().is_some_and(|it| rules.overflow == Some(&*it.0)));
+        self.push_row(writer, index, record, fitting).or_else(|error| {
+            // With an overflow column each document fits, so the record is not stored in part.
+            let parts = fitting.overflow.as_ref().and_then(|_| self.payload.documents(self.batch, record));
+            parts
+                .ok_or(error)?
+                .iter()
+                .try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
+        })
+    }
+
+    fn push_row(
+        &self,
+        writer: &mut ParquetWriter,
+        index: usize,
+        record: &Record,
+        fitting: &Fitting,
+    ) -> Result<bool, RowError> {
+        let Some((mut row, schema)) = self.payload.row(self.batch, record)? else { return Ok(false) };
+        rows::keep_forms(&mut row, schema.unwrap_or_default(), writer.columns(), &[]);
+        writer.push_fitted(
+            &mut row,
+            schema,
+            &self.payload.rules(fitting, self.batch.decoder.has_schema(record)),
+        )?;
+        self.batch.overflows.note(index, writer.overflowed());
         rows::drop_row(row);
         Ok(true)
     }

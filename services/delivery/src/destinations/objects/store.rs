@@ -89,7 +89,7 @@ pub(crate) async fn test(bucket: &Bucket, entropy: &Entropy) -> Result<(), Failu
     read.and(bucket.delete(&[key]).await).map_err(failure)
 }
 
-fn failure(error: StoreError) -> Failure {
+pub(super) fn failure(error: StoreError) -> Failure {
     match error {
         StoreError::Refused(reason) => Failure::Refused(reason),
         error => Failure::Unavailable(error.to_string()),

@@ -29,7 +29,7 @@ impl Postgres {
             let state = self.progress.lock(connection, batch).await?;
             if let State::Committed(rejections) = state {
                 connection.run("ROLLBACK").await?;
-                return Ok(rejections);
+                return self.note_overflows(connection, batch).await.map(|()| rejections);
             }
             let stored = self.catalog.lock(connection).await?;
             let (mut pieces, layout) = self.next_layout(connection, batch, &stored).await?;
@@ -83,6 +83,13 @@ impl Postgres {
         Err(Failure::Unavailable(format!(
             "the columns of the table {name} keep changing, or another process runs this task"
         )))
+    }
+
+    /// For a batch that is committed already. The layout notes them in the batch.
+    async fn note_overflows(&self, connection: &Connection, batch: &Batch) -> Result<(), Failure> {
+        let Catalog { types, rules, .. } = &self.catalog;
+        self.catalog.describe(connection).await?.layout(types, rules, batch).await;
+        Ok(())
     }
 
     /// It ends before a change of a type. The server then converts the earlier rows, as it does those of earlier batches.

@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use rows::Value;
+use rows::{Type, Value};
 
 use super::digits::Digits;
 use crate::changes::value_bytes;
@@ -153,6 +153,22 @@ impl Kind {
         match self {
             Kind::Nullable(kind) | Kind::Defaulted(kind) => kind,
             kind => kind,
+        }
+    }
+
+    /// The nearest type of rows. It is `Json` if the column may have been created for a nested value.
+    pub(super) fn row_type(&self) -> Type {
+        match self.without_null() {
+            Kind::Boolean => Type::Boolean,
+            Kind::Integer { .. } => Type::Long,
+            Kind::Decimal(_) | Kind::Float | Kind::Double => Type::Double,
+            Kind::Text { bytes_max: usize::MAX, .. } => Type::String,
+            Kind::Date { .. } => Type::Date,
+            Kind::Time { .. } => Type::Time,
+            Kind::Timestamp { .. } => Type::Timestamp { has_zone: true },
+            Kind::Uuid => Type::Uuid,
+            Kind::Array(element) => Type::list(element.row_type()),
+            _ => Type::Json,
         }
     }
 

@@ -72,12 +72,13 @@ impl Table {
                 continue;
             }
             planner.source = Some((&*batch.decoder, record));
-            let change = rules.changes.change(&*batch.decoder, record);
+            let change = planner.table.change(rules, &*batch.decoder, record).map(|(change, _)| change);
             match change.and_then(|it| planner.add_change(&it, batch.decoder.has_schema(record)).map(|()| it))
             {
                 Ok(Change::Skip) => {}
                 Ok(change) => {
                     accepted.push(index);
+                    planner.note_overflows(batch, index);
                     if std::mem::take(&mut planner.has_retyped) && first_retyping.is_none() {
                         first_retyping = Some(batch.record_start(index)).filter(|start| *start > accepted[0]);
                     }
@@ -106,6 +107,8 @@ pub(in crate::destinations) struct Planner<'a> {
     /// The last schema whose types the columns have followed.
     followed: Vec<Column>,
     has_retyped: bool,
+    /// The fields of the latest row that are in the overflow column.
+    overflowed: Vec<String>,
     notes: BTreeSet<String>,
 }
 
@@ -133,6 +136,7 @@ impl<'a> Planner<'a> {
             source: None,
             followed: Vec::new(),
             has_retyped: false,
+            overflowed: Vec::new(),
             notes: BTreeSet::new(),
         }
     }
@@ -146,6 +150,11 @@ impl<'a> Planner<'a> {
             first_retyping: None,
             notes: self.notes,
         }
+    }
+
+    /// Call it for each record that `add` has accepted.
+    pub(crate) fn note_overflows(&mut self, batch: &Batch, index: usize) {
+        batch.overflows.note(index, &std::mem::take(&mut self.overflowed));
     }
 
     fn evolution(&self) -> Evolution {
@@ -276,6 +285,7 @@ impl<'a> Planner<'a> {
 
     fn add_overflow(&mut self, name: &str, draft: &mut Draft<'_>) -> Result<(), RowError> {
         let overflow = std::mem::take(&mut draft.overflow);
+        let fields = overflow.names().map(str::to_owned).collect();
         if let Some(at) = self.table.find(self.rules, name) {
             self.table.columns[at].overflow_cell(self.dialect, overflow)?;
         } else {
@@ -284,6 +294,7 @@ impl<'a> Planner<'a> {
             column.overflow_cell(self.dialect, overflow)?;
             draft.added.push(column);
         }
+        self.overflowed = fields;
         let misfits = draft.misfits.iter().take(NOTES_MAX - self.notes.len());
         self.notes.extend(misfits.map(|why| format!("the column {name} gets a value, because {why}")));
         Ok(())

@@ -156,6 +156,9 @@ fn translate_table(work: &mut Translation, flow: &mut Flow, spelling: Spelling) 
     let setting = work.spelling(&["collection.name.format", "table.name.format"]);
     let format = work.take(setting).unwrap_or_else(|| "${topic}".to_owned());
     let name = flow.topics.template(work, &format, spelling).replace('"', "");
+    if name.contains("|dots") {
+        flow.topics.report_dots(work);
+    }
     // A third part names the database.
     let mut parts = name.rsplitn(if name.contains("${") { 1 } else { 3 }, '.');
     work.set("table", parts.next().unwrap_or_default());
@@ -183,7 +186,15 @@ fn translate_changes(work: &mut Translation, flow: &mut Flow, prefix: &str, mut 
     }
     fields::include(flow, &included);
     flow.key = match (mode, flow.key.clone()) {
-        (KeyMode::Kafka, _) => return add_coordinates(flow, &key),
+        (KeyMode::Kafka, _) => {
+            if is_upsert {
+                work.differs(
+                    "insert.mode",
+                    "the delivery appends; first delete the rows that the connector wrote after its last commit",
+                );
+            }
+            return add_coordinates(flow, &key);
+        }
         (KeyMode::None, _) if !is_upsert => return,
         (KeyMode::RecordValue, _) if !is_upsert => {
             return work.differs(&setting, "a table that the delivery creates has no primary key");
@@ -201,6 +212,9 @@ fn translate_changes(work: &mut Translation, flow: &mut Flow, prefix: &str, mut 
         work.differs("insert.mode", "a repeated key replaces its row instead of failing");
     }
     work.set("missing.fields", "keep");
+    if matches!(&flow.key, Key::OfRecord(fields) if !fields.is_empty()) {
+        work.set("key.check", "record");
+    }
     flow.upsert(work, if deletes { "delete" } else { "skip" });
 }
 

@@ -194,7 +194,7 @@ fn time_path(work: &mut Translation, pattern: &str) -> Option<String> {
         let members = Vec::from_iter(members).join(", ");
         work.set(
             "prefix.jq",
-            format!(r#".{field} | if type == "number" then . / 1000 else fromdate end | {{{members}}}"#),
+            format!(r#".{field} | (if type == "number" then . else tomillis end) / 1000 | {{{members}}}"#),
         );
     }
     work.copy(&[("timezone", "time.zone")]);

@@ -13,7 +13,7 @@ use wire::client::EARLIEST;
 use super::Runner;
 use crate::task::journal::{CommitError, Session};
 use crate::task::lanes::{Lanes, Scope};
-use crate::task::ledger::{Header, Input, Progress};
+use crate::task::ledger::{Header, Input, Overflowed, Progress};
 use crate::task::source::offsets_at;
 use crate::task::{Step, TaskError};
 
@@ -87,11 +87,14 @@ impl Runner {
             next.drop_plan(&self.task.kafka);
             next.header.failover = self.task.failover;
         }
-        if next.header.mostly_rejected.is_some() {
+        if next.header.mostly_rejected.is_some() || !next.header.overflowed.fields.is_empty() {
             let letters =
                 Lanes::read(&self.task.kafka, &Input::letters(&self.task.definition), Scope::Overview).await;
-            let handled_in = letters.ok().and_then(|it| it.progress(0)).map_or(0, |it| it.header.version);
-            next.header.mostly_rejected.take_if(|it| it.version < handled_in);
+            let letters = letters.ok().and_then(|it| it.progress(0)).unwrap_or_default().header;
+            next.header.mostly_rejected.take_if(|it| it.version < letters.version);
+            if next.header.overflowed.version < letters.dismissed_in {
+                next.header.overflowed = Overflowed::default();
+            }
         }
         if next == self.stored { self.refresh().await } else { self.commit(next, &[]).await }
     }
@@ -141,9 +144,12 @@ impl Runner {
             assert!(header.plan.is_none() && header.has_lanes_of(&self.stored.header));
             all.header.time_ms_min = all.header.time_ms_min.max(header.time_ms_min);
             all.header.mostly_rejected = all.header.mostly_rejected.or(header.mostly_rejected);
+            all.header.overflowed.version = all.header.overflowed.version.max(header.overflowed.version);
+            header.overflowed.fields.into_iter().for_each(|it| it.add_to(&mut all.header.overflowed.fields));
             all.offsets.extend(offsets);
             all.stops.extend(stops);
         }
+        all.header.limit_overflowed();
         let session = self.session.take().expect("the runner has taken lane 0");
         store_lanes(&session, &all, &self.input.topic).await
     }

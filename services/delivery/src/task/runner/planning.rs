@@ -37,7 +37,7 @@ impl Runner {
         let mut decoder = self.decoder(&pending.records).await?;
         let was_rearranged = self.find_open_plan(&decoder, pending);
         let may_rearrange = was_rearranged != Some(false);
-        if let Some(changes) = self.task.changes.as_ref().filter(|_| may_rearrange) {
+        if let Some(changes) = self.task.changes(&self.tables.topic).filter(|_| may_rearrange) {
             pending.merge(changes, &decoder).await;
         }
         let rules = Rules {
@@ -59,6 +59,7 @@ impl Runner {
         progress.set_ends(ends_without(pending.ends.clone(), &rest));
         progress.header.staged.clone_from(&pending.staged);
         progress.header.tables.clone_from(&arrangement.known_tables);
+        progress.header.limit_overflowed();
         if progress.header.plan.is_some() && (was_rearranged.is_none() || progress.ends != self.stored.ends) {
             // The destination must not skip the batch, because it may have rejected some of its records.
             progress.change_id(&self.task.kafka);
@@ -69,7 +70,7 @@ impl Runner {
             );
             self.task.status.send_modify(|status| status.changed_batches += 1);
         }
-        let is_merged = may_rearrange && self.task.changes.is_some() && progress.ends.len() > 1;
+        let is_merged = may_rearrange && self.task.definition.is_keyed() && progress.ends.len() > 1;
         let mark = if is_merged || arrangement.has_expanded() { REARRANGED } else { 0 };
         let plan = self.open_plan(
             &mut progress,

@@ -142,7 +142,9 @@ impl Runner {
         let ends =
             offsets_at(&self.task.kafka, &self.input.topic, positions.clone().into_keys(), LATEST).await?;
         let is_behind = ends.iter().any(|(partition, end)| positions[partition] < *end);
-        let Some(changes) = self.task.changes.as_ref().filter(|_| is_behind) else { return Ok(read) };
+        let Some(changes) = self.task.changes(&self.input.topic).filter(|_| is_behind) else {
+            return Ok(read);
+        };
         let alignment = Alignment::new(read, positions, &ends, bytes_max);
         let topic_id = Uuid(self.stored.header.topic_id);
         let steps = Source::in_steps(&self.task.kafka, &self.input.topic, topic_id, alignment.step_bytes());

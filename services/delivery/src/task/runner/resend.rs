@@ -41,6 +41,8 @@ impl Runner {
         self.start().await?;
         let mut next = self.stored.clone();
         next.drop_plan(&self.task.kafka);
+        next.header.dismissed_in = self.task.version;
+        next.header.overflowed = Default::default();
         (_, next.header.partitions) = crate::task::describe(&self.task.kafka, &self.input.topic).await?;
         next.offsets =
             offsets_at(&self.task.kafka, &self.input.topic, 0..next.header.partitions, LATEST).await?;

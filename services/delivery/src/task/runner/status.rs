@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use admin::deliveries::{Gap, StoppedRecord};
+use admin::deliveries::{Gap, OverflowedField, StoppedRecord};
 use host::Instant;
 
 use super::{CHECK_INTERVAL, LOG_TARGET, MEMORY_CHECK_INTERVAL, Runner, STOPPED_RECORDS_MAX};
@@ -102,11 +102,14 @@ impl Runner {
                 offset: self.stored.offsets[partition],
                 reason: stop.reason.clone(),
             });
+        let with_topic =
+            |it: &OverflowedField| OverflowedField { topic: self.tables.topic.clone(), ..it.clone() };
         let describe = |MostlyRejected { rejected, records, reason, .. }: &MostlyRejected| {
             format!("{rejected} of {records} records in a batch of topic {topic} were rejected: {reason}")
         };
         self.status.send_modify(|status| {
             status.stopped_records = stopped.collect();
+            status.overflowed_fields = self.stored.header.overflowed.fields.iter().map(with_topic).collect();
             status.mostly_rejected = self.stored.header.mostly_rejected.as_ref().map(describe);
         });
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admin::deliveries::OverflowedField;
 use futures_util::FutureExt;
 
 use super::Runner;
@@ -12,7 +13,7 @@ use crate::decoding::RecordDecoder;
 use crate::destination::Failure;
 use crate::destinations::error_output::{BACKUP, BATCH_EXPIRED};
 use crate::task::arrangement::Rejected;
-use crate::task::ledger::{MostlyRejected, Progress, short_reason};
+use crate::task::ledger::{Header, MostlyRejected, Progress, short_reason};
 use crate::task::letters::Letter;
 use crate::task::pending::Pending;
 use crate::task::source::Collected;
@@ -76,10 +77,12 @@ impl Runner {
             stops_at_rejection,
             is_sparse,
             history: progress.header.history,
+            overflows: Default::default(),
         });
         parts.retain(|part| !is_sparse || !part.batch.records.is_empty());
         self.write_parts(&mut parts, is_sparse).await?;
         self.enter(Step::Committing);
+        parts.iter().for_each(|part| self.add_overflows(part, &mut progress.header));
         let has_several_tables = parts.len() > 1;
         let mut stop = arrangement.stop.take();
         let mut rejected = arrangement.finish(pending, parts);
@@ -108,6 +111,19 @@ impl Runner {
         Ok(())
     }
 
+    fn add_overflows(&self, part: &Part, header: &mut Header) {
+        let Header { overflowed, .. } = header;
+        let table = self.task.table_name(&self.tables.topic, &part.fields);
+        let repaired = part.batch.overflows.repaired();
+        overflowed.fields.retain(|it| it.table != table || !repaired.contains(&it.field));
+        for (field, rows) in part.overflow_counts() {
+            overflowed.version = self.task.version;
+            OverflowedField { table: table.clone(), field, rows, topic: String::new() }
+                .add_to(&mut overflowed.fields);
+        }
+        header.limit_overflowed();
+    }
+
     async fn commit_plan(&mut self, planned: &Progress) -> Result<(), TaskError> {
         if *planned != self.stored && !self.task.broken.skips_plan {
             self.commit(planned.clone(), &[]).await?;
@@ -132,6 +148,7 @@ impl Runner {
             stops_at_rejection: false,
             is_sparse: false,
             history: 0,
+            overflows: Default::default(),
         };
         while let Err(failure) = self.tables.write_backup(&batch).await {
             self.wait_with_batch(failure).await?;

@@ -13,6 +13,12 @@ use crate::support::batch_of;
 
 const PARQUET: [(&str, &str); 2] = [("format", "parquet"), ("defaults", "0.3")];
 
+/// The integers of plain JSON are in columns of doubles.
+fn whole(number: f64) -> Value {
+    assert_eq!(number.fract(), 0.0);
+    json!(number as i64)
+}
+
 /// Puts the values of `rest` that are not null at their places.
 fn overlay(value: &mut Value, rest: &Value) {
     match rest {
@@ -20,12 +26,19 @@ fn overlay(value: &mut Value, rest: &Value) {
             fields.iter().filter(|it| !it.1.is_null()).for_each(|(name, it)| overlay(&mut value[name], it));
         }
         Value::Null => {}
+        Value::Array(items) => {
+            *value = items.iter().map(|it| it.as_f64().map_or(it.clone(), whole)).collect()
+        }
+        Value::Number(number) => *value = whole(number.as_f64().unwrap()),
         _ => *value = rest.clone(),
     }
 }
 
 /// The records in a file.
 fn restored((key, file): (String, Bytes)) -> Vec<Value> {
+    if key.starts_with("_weir-columns-") {
+        return Vec::new();
+    }
     if key.ends_with(".json") {
         return serde_json::Deserializer::from_slice(&file).into_iter().map(Result::unwrap).collect();
     }
@@ -124,7 +137,57 @@ async fn a_preview_has_the_columns_and_rejections_of_the_write_and_stores_nothin
     let forecast = files.preview(&batch).await.unwrap();
     let columns: Vec<_> = forecast.columns.iter().map(|it| format!("{} {}", it.name, it.kind)).collect();
     assert_eq!(columns, ["total double", "at timestamptz", "_overflow json"]);
-    assert!(forecast.notes[1].starts_with("1 of the rows") && store.keys().is_empty());
+    assert!(batch.overflows.counts(|_| true) == [("total".to_owned(), 1)].into() && store.keys().is_empty());
     assert_eq!(indexes(&forecast.rejections), [1]);
     assert_eq!(files.write(&batch).await, Ok(forecast.rejections));
+}
+
+/// The name and the type of each column, for each file.
+fn columns_of_files(store: &SimStore) -> Vec<String> {
+    let files = store.objects().into_iter().filter(|(key, _)| key.ends_with(".parquet"));
+    let columns = |file| {
+        Vec::from_iter(
+            ParquetReader::all(file).unwrap().columns().iter().map(|it| format!("{} {}", it.name, it.kind)),
+        )
+    };
+    files.map(|(_, file)| columns(file).join(", ")).collect()
+}
+
+#[tokio::test]
+async fn a_field_has_one_type_in_the_files_of_all_tasks() {
+    let store = SimStore::new(1);
+    let mut tasks = [(); 2].map(|()| open(objects::open, "s3://lake", &PARQUET, &simulated(&store)));
+    let values = [r#"{"km":4,"id":9007199254740993}"#, r#"{"km":9.6,"a":"x"}"#, r#"{"a":1,"id":1}"#];
+    for (number, value) in values.into_iter().enumerate() {
+        let batch = batch_of(number as u64, number as i64, &[value]);
+        assert_eq!(tasks[number % 2].write(&batch).await, Ok(Vec::new()));
+    }
+    let later = "km double, id long, a string";
+    assert_eq!(columns_of_files(&store), ["km double, id long", later, later]);
+}
+
+#[tokio::test]
+async fn a_delivery_with_files_of_release_0_3_keeps_its_integers_and_reports_a_fraction() {
+    let store = SimStore::new(1);
+    let mut files = open(objects::open, "s3://lake", &PARQUET, &simulated(&store));
+    let batches = [batch_of(7, 7, &[r#"{"km":4}"#]), batch_of(8, 8, &[r#"{"km":9.6}"#])];
+    for batch in &batches {
+        assert_eq!(files.write(batch).await, Ok(Vec::new()));
+    }
+    assert_eq!(columns_of_files(&store), ["km long", "km long, _overflow json"]);
+    assert_eq!(batches[1].overflows.counts(|_| true), [("km".to_owned(), 1)].into());
+}
+
+#[tokio::test]
+async fn json_that_passes_through_keeps_its_shape() {
+    let values = ["[1,2]", "7", r#"{"value":7}"#, r#"{"a":1,"a":2}"#];
+    let (files, _) = written(&[PARQUET[1]], &batch_of(0, 0, &values)).await;
+    assert_eq!(files[0].1, "[1,2]\n7\n{\"value\":7}\n{\"a\":2}\n");
+}
+
+#[tokio::test]
+async fn each_json_document_of_a_value_becomes_a_row_of_parquet() {
+    let texts = ["{\"id\":1}\n{\"id\":2,\"a\":true}\n", "{\"id\":3}{"];
+    let rows = vec![json!({"id": 1}), json!({"id": 2, "a": true})];
+    assert_eq!(deliver(&PARQUET, &texts, 2, false).await, (rows, vec![1]));
 }

@@ -107,3 +107,21 @@ async fn a_reset_dismisses_only_the_letters_whose_records_it_reads_again() {
     node.task(&[]).resend().await.unwrap();
     assert_eq!(node.lines(), lines(0..3));
 }
+
+#[tokio::test]
+async fn overflowed_fields_survive_a_restart_and_a_resend_until_they_are_dismissed() {
+    const PARQUET: [(&str, &str); 2] = [("defaults", "0.3"), ("format", "parquet")];
+    let node = Node::start(1, &[]).await;
+    let task = |version| task::Task { version, ..node.task(&PARQUET) };
+    let fields = |status: task::Status| {
+        Vec::from_iter(status.overflowed_fields.into_iter().map(|it| (it.field, it.rows)))
+    };
+    node.append("t", &[r#"{"a":1}"#, r#"{"a":"x"}"#, "bad"]).await;
+    assert_eq!(fields(Running::start(task(1)).until(|it| it.records == 3).await), [("a".to_owned(), 1)]);
+    task(2).resend().await.unwrap();
+    node.append("t", &[r#"{"a":[]}"#]).await;
+    assert_eq!(fields(Running::start(task(3)).until(|it| it.records == 1).await), [("a".to_owned(), 2)]);
+    task(4).dismiss().await.unwrap();
+    node.append("t", &[r#"{"a":2}"#]).await;
+    assert_eq!(fields(Running::start(task(5)).until(|it| it.records == 1).await), []);
+}

@@ -1,0 +1,105 @@
+//! Gives the values of a record with a schema the form that their columns have from another version of that schema.
+
+use crate::column::{find_from, is_same_name};
+use crate::{Column, Row, Type, Value};
+
+/// What a schema says about a field in addition to its type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Form {
+    #[default]
+    Plain,
+    /// The value is a struct with one field, which is its branch.
+    Union,
+    /// A date, a time or a timestamp that is encoded as an integer.
+    Count { unit_micros: i64 },
+    /// A time or a timestamp that is a text if it has digits below a microsecond.
+    Nanoseconds,
+    /// A string and bytes have the same encoding.
+    Text,
+}
+
+/// Fields in `key` stay as they are, so that no two keys become equal.
+pub fn keep_forms(row: &mut Row<'_>, schema: &[Column], stored: &[Column], key: &[String]) {
+    let (mut next_value, mut next_column) = (0, 0);
+    for field in schema.iter().filter(|field| !key.contains(&field.name)) {
+        if let Some(at) = find_from(row, &mut next_value, |it| is_same_name(&it.0, &field.name)) {
+            let column = find_from(stored, &mut next_column, |it| is_same_name(&it.name, &field.name));
+            keep_form(&mut row[at].1, field, column.map(|at| &stored[at].kind));
+        }
+    }
+}
+
+/// `stored` is None for a new column.
+fn keep_form(value: &mut Value<'_>, field: &Column, stored: Option<&Type>) {
+    let inner = || stored.and_then(|kind| kind.children().last()).map(|column| &column.kind);
+    match (&mut *value, &field.kind, stored) {
+        (Value::Null, ..) | (.., Some(Type::Json)) => {}
+        (Value::Struct(row), Type::Struct(branches), Some(kind))
+            if field.form == Form::Union && !has_any_of(kind, branches) =>
+        {
+            let Some((name, chosen)) = row.pop() else { return };
+            *value = chosen;
+            if let Some(branch) = branches.iter().find(|branch| branch.name == name) {
+                keep_form(value, branch, stored);
+            }
+        }
+        (Value::Struct(row), Type::Struct(fields), None | Some(Type::Struct(_))) => {
+            keep_forms(row, fields, stored.map_or(&[], Type::children), &[])
+        }
+        (Value::List(items), Type::List(element), None | Some(Type::List(_))) => {
+            items.iter_mut().for_each(|item| keep_form(item, element, inner()))
+        }
+        (Value::Map(entries), Type::Map(entry), None | Some(Type::Map(_))) => {
+            entries.iter_mut().for_each(|(_, item)| keep_form(item, &entry[1], inner()))
+        }
+        (_, kind, Some(Type::Struct(branches))) => {
+            if let Some(name) = branch_name(kind).filter(|name| branches.iter().any(|it| it.name == *name)) {
+                *value = Value::Struct(vec![(name.into(), std::mem::replace(value, Value::Null))]);
+            }
+        }
+        _ => {
+            if let Some(converted) = converted(value, field.form, stored.unwrap_or(&field.kind)) {
+                *value = converted;
+            }
+        }
+    }
+}
+
+fn has_any_of(stored: &Type, branches: &[Column]) -> bool {
+    let is_branch = |column: &Column| branches.iter().any(|branch| branch.name == column.name);
+    matches!(stored, Type::Struct(columns) if columns.iter().any(is_branch))
+}
+
+/// The name of a type as a branch of an Avro union.
+fn branch_name(kind: &Type) -> Option<&'static str> {
+    Some(match kind {
+        Type::Boolean => "boolean",
+        Type::Int => "int",
+        Type::Long => "long",
+        Type::Float => "float",
+        Type::Double => "double",
+        Type::String => "string",
+        Type::Bytes => "bytes",
+        _ => return None,
+    })
+}
+
+/// None if the value stays as it is.
+fn converted(value: &Value<'_>, form: Form, kind: &Type) -> Option<Value<'static>> {
+    let is_number =
+        matches!(kind, Type::Int | Type::Long | Type::Float | Type::Double | Type::Decimal { .. });
+    match (form, value, kind) {
+        (Form::Nanoseconds, Value::String(_), Type::Time | Type::Timestamp { .. }) => value.rounded(kind),
+        (Form::Count { .. }, Value::Date { days }, _) if is_number => Some(Value::Long((*days).into())),
+        (Form::Count { unit_micros }, Value::Time { micros } | Value::Timestamp { micros, .. }, _)
+            if is_number =>
+        {
+            Some(Value::Long(micros / unit_micros))
+        }
+        (Form::Text, Value::Bytes(bytes), Type::String) => {
+            Some(Value::String(str::from_utf8(bytes).ok()?.to_owned().into()))
+        }
+        (Form::Text, Value::String(text), Type::Bytes) => Some(Value::Bytes(text.as_bytes().to_vec().into())),
+        _ => None,
+    }
+}
