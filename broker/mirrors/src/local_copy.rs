@@ -427,8 +427,10 @@ mod tests {
             assert_eq!(end_after(log), 36);
             log.truncate_to(fs, Offset(32), Authority::Operator).expect("cut");
             // As if compaction had removed all records of the second segment.
-            let emptied = log.dir().join(format!("{:020}.log", 20));
-            fs.atomic_write(&emptied, &[]).expect("written");
+            let file = |suffix: &str| log.dir().join(format!("{:020}.{suffix}", 20));
+            for suffix in ["log", "index", "timeindex"] {
+                fs.atomic_write(&file(suffix), &[]).expect("written");
+            }
             let log = &mut open(fs, 31);
             assert_eq!([end_after(log), end_after(log)], [32, 32]);
         });
