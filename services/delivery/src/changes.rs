@@ -2,6 +2,7 @@
 
 mod debezium;
 mod decimals;
+mod key_state;
 mod keys;
 mod null_arrays;
 mod position;
@@ -16,6 +17,7 @@ use rows::{Column, Row, RowError, Value};
 pub(crate) use self::debezium::is_placeholder;
 use self::debezium::{Event, NEW_KEY, OLD_KEY, Operation, other_key};
 pub use self::decimals::Decimals;
+pub(crate) use self::key_state::{Applied, KeyAction, KeyState};
 use self::keys::Keys;
 pub(crate) use self::keys::WHOLE_KEY;
 use self::null_arrays::NullArrays;

@@ -22,20 +22,6 @@ impl Position {
         Position { partition, order, timestamp_ms, ..Position::default() }
     }
 
-    /// `of_row` is the last change of a row that has the key. The later delete of that row would remove both.
-    pub fn check_free_key(&self, of_row: &Position) -> Result<(), RowError> {
-        // The move of the same row comes directly before.
-        let is_other = self.order.zip(of_row.order).is_some_and(|(own, other)| other < own.saturating_sub(1));
-        if self.needs_free_key && is_other {
-            return Err(RowError(
-                "the source has given a row the key of another row, as a DEFERRABLE key permits; set key.check=false, \
-                 and let Debezium take a new snapshot of the table"
-                    .to_owned(),
-            ));
-        }
-        Ok(())
-    }
-
     /// `stored` was applied earlier, so within a partition it has the lower offset.
     pub fn replaces(&self, stored: &Position) -> bool {
         match (self.order, stored.order) {
@@ -52,12 +38,6 @@ impl Position {
     /// Whether the source is sending its changes again, as after a restart.
     pub fn repeats(&self, stored: &Position) -> bool {
         self.order.zip(stored.order).is_some_and(|(own, other)| own < other)
-    }
-
-    /// For a change with placeholders. If it is repeated, the row keeps newer values, which a repeated move must not
-    /// take to another key.
-    pub fn keeping(self, stored: Option<Position>) -> Position {
-        stored.filter(|it| self.repeats(it)).map_or(self, |it| Position { order: it.order, ..self })
     }
 }
 

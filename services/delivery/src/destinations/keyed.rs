@@ -1,4 +1,4 @@
-//! Orders the changes of a key for stores that have versions instead of transactions: OpenSearch and ClickHouse.
+//! Recognizes repeated changes in stores that have versions instead of transactions: OpenSearch and ClickHouse.
 //!
 //! **Invariant:** marks and versions derive from the plan and the records, so a repeated batch recognizes its changes.
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::payload::derived_id;
 use super::tables::field_error;
 use crate::batch::{Batch, Record};
-use crate::changes::Position;
+use crate::changes::{Applied, KeyAction, KeyState, Position};
 use crate::destination::Rejection;
 
 /// Identifies a change. The destination stores that of each key's last change as JSON.
@@ -31,6 +31,13 @@ pub(super) struct Mark {
     is_delete: bool,
     #[serde(skip)]
     needs_free_key: bool,
+}
+
+/// What is stored for a key.
+#[derive(Clone, Copy)]
+pub(super) struct Marks {
+    pub(super) of_key: Option<Mark>,
+    pub(super) of_truncate: Option<Mark>,
 }
 
 /// How a change relates to the stored one.
@@ -83,23 +90,53 @@ impl Mark {
         serde_json::to_string(&self).expect("it has only numbers and a flag")
     }
 
-    /// Compares it with the last change of its key, and with the last truncate.
-    pub(super) fn age(&self, of_key: Option<Mark>, of_truncate: Option<Mark>) -> Age {
-        match self.compare(of_truncate) {
-            Age::Newer | Age::Same => self.compare(of_key),
+    /// See `KeyState::decide`. It also returns whether an earlier attempt has stored the change.
+    pub(super) fn decide(self, action: KeyAction, stored: Marks) -> Result<Option<(Age, Mark)>, RowError> {
+        let age = self.age(stored);
+        let is_skipped = match action {
+            KeyAction::Replace => false,
+            KeyAction::Update { .. } | KeyAction::Copy { .. } => age == Age::Superseded,
+            // A truncate spares the rows that another topic has written.
+            KeyAction::Delete => !self.is_delete && stored.of_key.is_some_and(|it| it.topic != self.topic),
+        };
+        if is_skipped || age == Age::Older {
+            return Ok(None);
+        }
+        let applied = self.state(stored).decide(action, self.position())?;
+        Ok(applied.map(|it| (age, Mark { order: it.position.order, ..self })))
+    }
+
+    /// The action of a move. An earlier attempt may have changed its former key.
+    pub(super) fn copy_from(self, former: Marks, has_row: bool) -> KeyAction {
+        KeyAction::Copy { from: self.state(former), has_row: has_row && self.age(former) == Age::Newer }
+    }
+
+    fn state(self, Marks { of_key, of_truncate }: Marks) -> KeyState {
+        let last = of_key.filter(|it| it.history == self.history && it.compare(of_truncate) == Age::Newer);
+        KeyState {
+            last: last.map(|it| Applied { position: it.position(), is_delete: it.is_delete }),
+            truncate: of_truncate.filter(|it| it.history == self.history).map(|it| it.position()),
+        }
+    }
+
+    fn age(self, stored: Marks) -> Age {
+        match self.age_in_partition(stored.of_truncate) {
+            Age::Newer | Age::Same => self.age_in_partition(stored.of_key),
             Age::Superseded | Age::Older => Age::Older,
         }
     }
 
-    pub(super) fn compare(&self, stored: Option<Mark>) -> Age {
-        let Some(stored) = stored.filter(|it| it.history == self.history) else { return Age::Newer };
-        // Debezium's tombstone has a less exact position than the delete before it.
-        if self.is_delete && stored.is_delete && self.order.is_none() && stored.order.is_some() {
-            return Age::Older;
+    pub(super) fn compare(self, stored: Option<Mark>) -> Age {
+        match stored.filter(|it| it.history == self.history) {
+            Some(it) if !self.position().replaces(&it.position()) => Age::Older,
+            _ => self.age_in_partition(stored),
         }
-        if self.partition != stored.partition {
-            return if self.position().replaces(&stored.position()) { Age::Newer } else { Age::Older };
-        }
+    }
+
+    /// It is newer than the changes of other partitions, which `KeyState` compares.
+    fn age_in_partition(self, stored: Option<Mark>) -> Age {
+        let stored = stored.filter(|it| (it.history, it.partition) == (self.history, self.partition));
+        let Some(stored) = stored else { return Age::Newer };
         match (self.batch_ms.cmp(&stored.batch_ms), (self.offset, self.row).cmp(&(stored.offset, stored.row)))
         {
             // A later batch with lower offsets follows a reset or a stop.
@@ -108,38 +145,6 @@ impl Mark {
             (Ordering::Equal, Ordering::Less) => Age::Superseded,
             (Ordering::Less, _) => Age::Older,
         }
-    }
-
-    /// For the mark of a delete: whether it is part of a truncate, and another topic has written the row.
-    pub(super) fn spares(&self, of_key: Option<Mark>) -> bool {
-        !self.is_delete && of_key.is_some_and(|it| it.topic != self.topic)
-    }
-
-    /// Whether the source is sending its changes again.
-    pub(super) fn repeats(&self, stored: Option<Mark>) -> bool {
-        stored.is_some_and(|it| it.history == self.history && self.position().repeats(&it.position()))
-    }
-
-    /// See `Position::keeping`.
-    pub(super) fn keeping(self, of_key: Option<Mark>) -> Mark {
-        let stored = of_key.filter(|it| it.history == self.history).map(|it| it.position());
-        Mark { order: self.position().keeping(stored).order, ..self }
-    }
-
-    /// See `Position::check_free_key`.
-    pub(super) fn check_free_key(
-        &self,
-        of_key: Option<Mark>,
-        of_truncate: Option<Mark>,
-    ) -> Result<(), RowError> {
-        let has_row =
-            |it: &Mark| it.history == self.history && !it.is_delete && it.compare(of_truncate) == Age::Newer;
-        of_key.filter(has_row).map_or(Ok(()), |it| self.position().check_free_key(&it.position()))
-    }
-
-    /// Whether a move takes the row of its former key to the new one.
-    pub(super) fn moves_row(&self, of_former_key: Option<Mark>, of_truncate: Option<Mark>) -> bool {
-        self.age(of_former_key, of_truncate) == Age::Newer && !self.repeats(of_former_key)
     }
 }
 

@@ -7,8 +7,8 @@ use rows::{RowError, Value};
 use super::binary::{BinaryRow, write_text};
 use super::catalog::Stored;
 use super::lookups::{Key, Latest};
-use crate::changes::Position;
-use crate::destinations::keyed::{Age, Mark, without_stored_value};
+use crate::changes::{KeyAction, Position};
+use crate::destinations::keyed::{Age, Mark, Marks, without_stored_value};
 
 /// For the steps of a round, and again for its rows.
 pub(super) const ROUND_BYTES_MAX: usize = 16 << 20;
@@ -116,27 +116,24 @@ impl<'a> Round<'a> {
         writes
     }
 
-    fn mark_of(&self, key: &Key) -> Option<Mark> {
-        self.latest.get(key).and_then(|it| it.mark).filter(|_| self.checks_order)
+    fn marks(&self, key: &Key) -> Marks {
+        let of_key = self.latest.get(key).and_then(|it| it.mark).filter(|_| self.checks_order);
+        Marks { of_key, of_truncate: self.truncate }
     }
 
     /// None if the step is skipped. A repetition sends its rows again, because a view may have missed them.
-    fn version(&self, step: &Step) -> Option<u64> {
+    fn version(&self, step: &Step, age: Age) -> Option<u64> {
         let stored = self.latest.get(&step.key).map_or(0, |it| it.version);
         if !self.stored.has_positions {
             return Some(step.version).filter(|own| step.source().is_none() || *own >= stored);
         }
-        if step.operation == Operation::Delete && step.mark.spares(self.mark_of(&step.key)) {
-            return None;
-        }
-        match step.mark.age(self.mark_of(&step.key), self.truncate) {
-            Age::Newer => Some(step.version.max(stored.saturating_add(1))),
+        Some(match age {
+            Age::Newer => step.version.max(stored.saturating_add(1)),
             // A row without a position has that of the last truncate, as the default of the column.
-            Age::Same if Some(step.mark) == self.truncate => Some(stored.saturating_add(1)),
-            Age::Same => Some(stored),
-            Age::Superseded if step.source().is_none() => Some(0),
-            Age::Superseded | Age::Older => None,
-        }
+            Age::Same if Some(step.mark) == self.truncate => stored.saturating_add(1),
+            Age::Same => stored,
+            Age::Superseded | Age::Older => 0,
+        })
     }
 
     /// None if the overflow column of `former` has no entry for the kept columns.
@@ -162,31 +159,25 @@ impl<'a> Round<'a> {
     }
 
     fn row(&mut self, step: &Step) -> Result<Option<Vec<u8>>, RowError> {
-        let Some(version) = self.version(step) else { return Ok(None) };
-        step.mark.check_free_key(self.mark_of(&step.key), self.truncate)?;
         let source = step.source().and_then(|key| self.latest.get(key)?.row.as_ref());
+        let action = match &step.operation {
+            Operation::Replace | Operation::Truncate => KeyAction::Replace,
+            Operation::Update { .. } => KeyAction::Update { has_row: source.is_some() },
+            Operation::Copy { from } => step.mark.copy_from(self.marks(from), source.is_some()),
+            Operation::Delete => KeyAction::Delete,
+        };
+        let Some((age, mark)) = step.mark.decide(action, self.marks(&step.key))? else { return Ok(None) };
+        let Some(version) = self.version(step, age) else { return Ok(None) };
         let row = match (&step.operation, source) {
             (Operation::Update { kept, overflow, .. }, Some(stored)) => {
                 let row = step.row.with(kept, stored);
                 overflow.and_then(|at| self.with_kept_overflow(&row, at, kept, stored)).unwrap_or(row)
             }
-            (Operation::Update { .. }, None) if step.mark.repeats(self.mark_of(&step.key)) => {
-                return Ok(None);
-            }
             (Operation::Update { field, .. }, None) => return Err(without_stored_value(field)),
-            (Operation::Copy { from }, Some(stored))
-                if step.mark.moves_row(self.mark_of(from), self.truncate) =>
-            {
-                stored.with(&self.stored.key, &step.row)
-            }
-            (Operation::Copy { .. }, _) => return Ok(None),
+            (Operation::Copy { .. }, Some(stored)) => stored.with(&self.stored.key, &step.row),
             _ => step.row.clone(),
         };
         let is_delete = step.operation == Operation::Delete;
-        let mark = match step.operation {
-            Operation::Update { .. } => step.mark.keeping(self.mark_of(&step.key)),
-            _ => step.mark,
-        };
         let latest = self.latest.entry(step.key.clone()).or_default();
         if version >= latest.version {
             let row = (!is_delete && self.sources.contains(&step.key)).then(|| row.clone());

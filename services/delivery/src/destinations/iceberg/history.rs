@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use iceberg::{Key, LastChange, Place, Table};
 use rows::RowError;
 
-use crate::changes::Position;
+use crate::changes::{Applied, KeyAction, KeyState, Position};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
@@ -46,7 +46,8 @@ fn position_of(change: LastChange) -> Position {
     Position::new(change.partition, change.order, change.timestamp_ms)
 }
 
-fn change_at(Position { partition, order, timestamp_ms, .. }: Position, is_delete: bool) -> LastChange {
+fn stored(Applied { position, is_delete }: Applied) -> LastChange {
+    let Position { partition, order, timestamp_ms, .. } = position;
     LastChange { partition, order, timestamp_ms, is_delete }
 }
 
@@ -104,17 +105,16 @@ impl<'a> History<'a> {
         self.effects.changes.get(&key).copied().or(stored)
     }
 
-    /// Those of the key's last change and of the last truncate.
-    fn positions(&mut self, key: Key) -> impl Iterator<Item = Position> + use<> {
-        [self.last_change(key), self.effects.last_truncate].into_iter().flatten().map(position_of)
-    }
-
-    pub(super) fn is_newer(&mut self, key: Key, position: Position) -> bool {
-        self.positions(key).all(|last| position.replaces(&last))
-    }
-
-    pub(super) fn is_repeated(&mut self, key: Key, position: Position) -> bool {
-        self.positions(key).any(|last| position.repeats(&last))
+    /// `position` is that of the next change.
+    pub(super) fn state(&mut self, key: Key, position: Position) -> KeyState {
+        // A truncate removes a row, and leaves its last change.
+        let is_free = position.needs_free_key && self.row(key, 0).is_none();
+        let applied =
+            |it: LastChange| Applied { position: position_of(it), is_delete: it.is_delete || is_free };
+        KeyState {
+            last: self.last_change(key).map(applied),
+            truncate: self.effects.last_truncate.map(position_of),
+        }
     }
 
     /// The row that the key has before the record `index`.
@@ -126,39 +126,33 @@ impl<'a> History<'a> {
         place.map(|it| Draft::new(index, Source::Stored(it)))
     }
 
-    /// See `Position::check_free_key`.
-    pub(super) fn check_free_key(&mut self, key: Key, position: Position) -> Result<(), RowError> {
-        if !position.needs_free_key || self.row(key, 0).is_none() {
-            return Ok(());
-        }
-        self.last_change(key).map_or(Ok(()), |last| position.check_free_key(&position_of(last)))
-    }
-
-    pub(super) fn put(&mut self, key: Key, position: Position, row: Draft) {
-        let has_placeholders = row.base == Source::Record(row.index) && !row.kept.is_empty();
-        let kept = if has_placeholders { self.last_change(key).map(position_of) } else { None };
-        self.effects.changes.insert(key, change_at(position.keeping(kept), false));
+    pub(super) fn put(&mut self, key: Key, change: Applied, row: Draft) {
+        self.effects.changes.insert(key, stored(change));
         self.rows.insert(key, row);
     }
 
-    pub(super) fn delete(&mut self, key: Key, position: Position) {
-        // Debezium's tombstone must not replace the more exact position of its delete.
-        let is_known = position.order.is_none()
-            && self.last_change(key).is_some_and(|it| it.is_delete && it.order.is_some());
-        if !is_known && self.is_newer(key, position) {
-            self.effects.changes.insert(key, change_at(position, true));
+    pub(super) fn delete(&mut self, key: Key, position: Position) -> Result<(), RowError> {
+        if let Some(change) = self.state(key, position).decide(KeyAction::Delete, position)? {
+            self.effects.changes.insert(key, stored(change));
             self.rows.remove(&key);
         }
+        Ok(())
     }
 
-    pub(super) fn move_row(&mut self, [from, to]: [Key; 2], position: Position, index: usize) {
-        let moves =
-            self.is_newer(from, position) && !self.is_repeated(from, position) && self.is_newer(to, position);
-        let row = self.row(from, index).filter(|_| moves);
-        self.delete(from, position);
-        if let Some(row) = row {
-            self.put(to, position, Draft { index, partition: None, ..row });
+    pub(super) fn move_row(
+        &mut self,
+        [from, to]: [Key; 2],
+        position: Position,
+        index: usize,
+    ) -> Result<(), RowError> {
+        let row = self.row(from, index);
+        let copy = KeyAction::Copy { from: self.state(from, position), has_row: row.is_some() };
+        let change = self.state(to, position).decide(copy, position)?;
+        self.delete(from, position)?;
+        if let Some((change, row)) = change.zip(row) {
+            self.put(to, change, Draft { index, partition: None, ..row });
         }
+        Ok(())
     }
 
     pub(super) fn truncate(&mut self, position: Position) {
@@ -168,7 +162,7 @@ impl<'a> History<'a> {
         }
         self.rows
             .retain(|key, _| self.keeps_positions && !position.replaces(&position_of(effects.changes[key])));
-        effects.last_truncate = self.keeps_positions.then(|| change_at(position, true));
+        effects.last_truncate = self.keeps_positions.then(|| stored(Applied { position, is_delete: true }));
         let last = effects.truncates.entry(position.partition).or_insert(position);
         if !position.repeats(last) {
             *last = position;

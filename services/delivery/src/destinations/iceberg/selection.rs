@@ -12,7 +12,7 @@ use super::origin::{Origin, with_origin_columns};
 use super::settings::Settings;
 use super::shape::Shape;
 use crate::batch::{Batch, share_thread};
-use crate::changes::{Change, Position};
+use crate::changes::{Change, KeyAction, Position};
 use crate::destination::{Failure, Rejection};
 
 /// A batch, and the state of the table that it is written to.
@@ -120,50 +120,33 @@ impl<'a> Selector<'a> {
                         .collect();
                 }
                 let key = self.shape.key_of(&mut key, &self.key_columns)?;
-                self.history.check_free_key(key, position)?;
-                if !self.history.is_newer(key, position) {
+                let former = if unchanged.is_empty() { None } else { self.history.row(key, index) };
+                let action = match unchanged.is_empty() {
+                    true => KeyAction::Replace,
+                    false => KeyAction::Update { has_row: former.is_some() },
+                };
+                let Some(applied) = self.history.state(key, position).decide(action, position)? else {
                     // As in the first batch of a table, an older change still adds its columns. It is never rejected.
                     let _ = self.shape.fit(&mut row, columns, self.target.has_schema(index));
-                } else if let Some(kept) = self.kept_values(index, key, position, unchanged)? {
-                    let draft = self.draft(index, row, columns, kept)?;
-                    self.history.put(key, position, draft);
-                }
+                    return Ok(());
+                };
+                let draft = self.draft(index, row, columns, kept_values(former, unchanged)?)?;
+                self.history.put(key, applied, draft);
             }
             Change::Delete { mut key } => {
-                self.history.delete(self.shape.key_of(&mut key, &self.key_columns)?, position)
+                self.history.delete(self.shape.key_of(&mut key, &self.key_columns)?, position)?
             }
             Change::Move { mut from, mut to } => {
                 let keys = [
                     self.shape.key_of(&mut from, &self.key_columns)?,
                     self.shape.key_of(&mut to, &self.key_columns)?,
                 ];
-                self.history.check_free_key(keys[1], position)?;
                 self.shape.fit(&mut to, None, true)?;
-                self.history.move_row(keys, position, index);
+                self.history.move_row(keys, position, index)?;
             }
             Change::Truncate => self.history.truncate(position),
         }
         Ok(())
-    }
-
-    /// Where the values for placeholders are. None if the source repeats a change of a row that it has since deleted.
-    fn kept_values(
-        &mut self,
-        index: usize,
-        key: iceberg::Key,
-        position: Position,
-        names: Vec<String>,
-    ) -> Result<Option<Vec<(String, Source)>>, RowError> {
-        if names.is_empty() {
-            return Ok(Some(Vec::new()));
-        }
-        match self.history.row(key, index) {
-            Some(row) => Ok(Some(names.iter().map(|name| (name.clone(), row.source_of(name))).collect())),
-            None if self.history.is_repeated(key, position) => Ok(None),
-            None => Err(RowError(format!(
-                "the fields {names:?} have Debezium's placeholder, and no earlier value is available"
-            ))),
-        }
     }
 
     fn draft(
@@ -191,6 +174,16 @@ impl<'a> Selector<'a> {
         let partition = partition.map(|it| *self.numbers.entry(it).or_insert(count));
         Ok(Draft { index, base: Source::Record(index), kept, partition })
     }
+}
+
+/// Where the values for placeholders are.
+fn kept_values(former: Option<Draft>, names: Vec<String>) -> Result<Vec<(String, Source)>, RowError> {
+    let kept = names.iter().map(|name| Some((name.clone(), former.as_ref()?.source_of(name))));
+    kept.collect::<Option<_>>().ok_or_else(|| {
+        RowError(format!(
+            "the fields {names:?} have Debezium's placeholder, and no earlier value is available"
+        ))
+    })
 }
 
 impl Selection {

@@ -13,8 +13,9 @@ use super::bulk::Action;
 use super::documents::{Operation, Step, Target};
 use super::positions::{Entries, Positions};
 use super::server::{DENIED, Document, Server};
+use crate::changes::KeyAction;
 use crate::destination::Failure;
-use crate::destinations::keyed::{Age, Mark, without_stored_value};
+use crate::destinations::keyed::{Age, Mark, Marks, without_stored_value};
 
 /// How often a round is planned while other tasks change its keys.
 const ATTEMPTS_MAX: usize = 8;
@@ -151,31 +152,28 @@ impl Store {
         round: &mut Round,
     ) -> Result<(), RowError> {
         let mark_of = |target: &Target| entries.get(target).and_then(|entry| entry.mark);
-        if step.operation == Operation::Delete && step.mark.spares(mark_of(&step.target)) {
-            return Ok(());
-        }
-        let truncate = mark_of(&Target::whole(&step.target.index));
-        let age = step.mark.age(mark_of(&step.target), truncate);
+        let of_truncate = mark_of(&Target::whole(&step.target.index));
+        let marks = |target| Marks { of_key: mark_of(target), of_truncate };
+        let action = match &step.operation {
+            Operation::Create | Operation::Replace | Operation::Truncate => KeyAction::Replace,
+            Operation::Update { placeholders, .. } => {
+                KeyAction::Update { has_row: source.is_some() || placeholders.is_empty() }
+            }
+            Operation::Copy { from } => step.mark.copy_from(marks(from), source.is_some()),
+            Operation::Delete => KeyAction::Delete,
+        };
+        let Some((age, mark)) = step.mark.decide(action, marks(&step.target))? else { return Ok(()) };
         let entry = entries.get(&step.target);
         let stored_version = entry.map_or(0, |entry| entry.version);
         let version = match age {
             Age::Newer => step.version.max(stored_version.saturating_add(1)),
             Age::Same => stored_version,
-            Age::Superseded if step.source().is_none() => step.version.min(stored_version.saturating_sub(1)),
-            Age::Superseded | Age::Older => return Ok(()),
+            Age::Superseded | Age::Older => step.version.min(stored_version.saturating_sub(1)),
         };
-        step.mark.check_free_key(mark_of(&step.target), truncate)?;
         let completed = match (&step.operation, source) {
-            (Operation::Copy { from }, _)
-                if source.is_none() || !step.mark.moves_row(mark_of(from), truncate) =>
-            {
-                return Ok(());
+            (Operation::Update { placeholders, .. }, None) if !placeholders.is_empty() => {
+                return Err(without_stored_value(&placeholders[0]));
             }
-            (Operation::Update { placeholders, .. }, None) => match placeholders.first() {
-                Some(_) if step.mark.repeats(mark_of(&step.target)) => return Ok(()),
-                Some(field) => return Err(without_stored_value(field)),
-                None => None,
-            },
             (_, Some(Document { source: Some(stored), .. })) => Some(step.completed(stored.get())?),
             // The insert that follows a move needs the document only if it has placeholders.
             (Operation::Copy { .. }, _) => return Ok(()),
@@ -198,10 +196,6 @@ impl Store {
             round.cleanups.push(delete.of_record(step.record));
         }
         if let Some(entry) = entries.get_mut(&step.target).filter(|_| age == Age::Newer) {
-            let mark = match step.operation {
-                Operation::Update { .. } => step.mark.keeping(entry.mark),
-                _ => step.mark,
-            };
             entry.set(mark, version, routing);
         }
         Ok(())

@@ -12,7 +12,7 @@ use super::progress::lock_key;
 use super::step::{Action, Step};
 use super::types::{array, literal, quoted};
 use crate::batch::{Batch, Plan};
-use crate::changes::Position;
+use crate::changes::{Applied, KeyAction, KeyState, Position};
 use crate::destination::Failure;
 use crate::destinations::tables::Table;
 
@@ -33,62 +33,45 @@ pub(super) struct Positions {
     scope: u64,
 }
 
-#[derive(Clone, Copy)]
-struct Last {
-    position: Position,
-    offset: i64,
-    is_deleted: bool,
-}
-
 /// The positions of some keys.
 struct Known {
-    /// The key of the last truncation, which applies to each key without a position.
+    /// The key of the last truncation.
     truncation: String,
     /// None for a position in another topic, which cannot be compared.
-    stored: BTreeMap<String, Option<Last>>,
-    changed: BTreeMap<String, Last>,
+    stored: BTreeMap<String, Option<Applied>>,
+    /// With their offsets.
+    changed: BTreeMap<String, (Applied, i64)>,
 }
 
 impl Known {
-    fn last(&self, key: &str) -> Option<Last> {
-        let stored = |key: &str| self.stored.get(key).copied().flatten();
-        self.changed.get(key).copied().or_else(|| stored(key)).or_else(|| stored(&self.truncation))
+    fn state(&self, key: &str) -> KeyState {
+        let last = |key: &str| self.changed.get(key).map(|it| it.0).or_else(|| *self.stored.get(key)?);
+        KeyState { last: last(key), truncate: last(&self.truncation).map(|it| it.position) }
     }
 
-    fn check_free_key(&self, step: &Step) -> Result<(), RowError> {
-        let of_row = step.keys.last().and_then(|key| self.last(key)).filter(|it| !it.is_deleted);
-        of_row.map_or(Ok(()), |it| step.position.check_free_key(&it.position))
-    }
-
-    /// Returns whether the step must be applied.
-    fn admit(&mut self, step: &mut Step) -> bool {
-        let Step { mut position, offset, .. } = *step;
+    /// Returns whether the step must be applied. Only its statement finds out whether a row exists.
+    fn admit(&mut self, step: &mut Step) -> Result<bool, RowError> {
         let key = step.keys.first().unwrap_or(&self.truncation).clone();
-        let last = self.last(&key);
-        if last.is_some_and(|it| !position.replaces(&it.position)) {
-            return false;
-        }
-        let was_deleted = last.is_some_and(|it| it.is_deleted);
-        let is_repeated = last.is_some_and(|it| position.repeats(&it.position));
-        let loses_order = position.order.is_none() && last.is_some_and(|it| it.position.order.is_some());
-        match step.shape.action {
-            Action::Update if was_deleted && is_repeated => return false,
-            Action::Update => position = position.keeping(last.map(|it| it.position)),
-            // Debezium's tombstone follows its delete.
-            Action::Delete if was_deleted && loses_order => return true,
-            Action::Move => {
-                let new_key = &step.keys[1];
-                if is_repeated || self.last(new_key).is_some_and(|it| !position.replaces(&it.position)) {
-                    step.drop_new_key();
-                } else if last.is_some() && !was_deleted {
-                    self.changed.insert(new_key.clone(), Last { position, offset, is_deleted: false });
+        let state = self.state(&key);
+        let may_have_row = state.last.map_or(state.truncate.is_none(), |it| !it.is_delete);
+        if let [_, new_key] = &step.keys[..] {
+            match self.state(new_key).decide(KeyAction::Copy { from: state, has_row: true }, step.position)? {
+                None => step.drop_new_key(),
+                Some(copy) if may_have_row && state.last.is_some() => {
+                    self.changed.insert(new_key.clone(), (copy, step.offset));
                 }
+                Some(_) => {}
             }
-            _ => {}
         }
-        let is_deleted = !matches!(step.shape.action, Action::Upsert | Action::Update);
-        self.changed.insert(key, Last { position, offset, is_deleted });
-        true
+        let action = match step.shape.action {
+            Action::Update => KeyAction::Update { has_row: may_have_row },
+            Action::Delete | Action::Move => KeyAction::Delete,
+            _ => KeyAction::Replace,
+        };
+        let Some(mut applied) = state.decide(action, step.position)? else { return Ok(false) };
+        applied.is_delete |= step.shape.action == Action::Truncate;
+        self.changed.insert(key, (applied, step.offset));
+        Ok(true)
     }
 }
 
@@ -102,10 +85,10 @@ fn key_columns(table: &Table) -> String {
 }
 
 /// None for another topic.
-fn parse(fields: &[String]) -> Option<Last> {
-    let [partition, offset, order, timestamp_ms, is_deleted] = fields else { return None };
+fn parse(fields: &[String]) -> Option<Applied> {
+    let [partition, order, timestamp_ms, is_delete] = fields else { return None };
     let position = Position::new(partition.parse().ok()?, order.parse().ok(), timestamp_ms.parse().ok()?);
-    Some(Last { position, offset: offset.parse().ok()?, is_deleted: is_deleted == "true" })
+    Some(Applied { position, is_delete: is_delete == "true" })
 }
 
 impl Positions {
@@ -170,15 +153,14 @@ impl Positions {
     ) -> Result<(), QueryError> {
         let mut known = self.read(connection, plan, steps).await?;
         for mut step in std::mem::take(steps) {
-            known.check_free_key(&step)?;
-            steps.extend(known.admit(&mut step).then_some(step));
+            steps.extend(known.admit(&mut step)?.then_some(step));
         }
         self.write(connection, plan, table, known).await
     }
 
     async fn read(&self, connection: &Connection, plan: &Plan, steps: &[Step]) -> Result<Known, QueryError> {
         let select = format!(
-            "SELECT key, CASE WHEN topic_id = {} THEN topic_partition::text END, topic_offset::text, \
+            "SELECT key, CASE WHEN topic_id = {} THEN topic_partition::text END, \
              source_order::text, timestamp_ms::text, (deleted_at IS NOT NULL)::text FROM {} WHERE {}",
             topic_id(plan),
             self.table,
@@ -208,7 +190,7 @@ impl Positions {
         known: Known,
     ) -> Result<(), QueryError> {
         let mut arrays: [Vec<Option<String>>; 7] = Default::default();
-        for (key, Last { position, offset, is_deleted }) in known.changed {
+        for (key, (Applied { position, is_delete }, offset)) in known.changed {
             let texts = [
                 Some(known.stored.contains_key(&key).to_string()),
                 Some(key),
@@ -216,7 +198,7 @@ impl Positions {
                 Some(offset.to_string()),
                 position.order.map(|it| it.to_string()),
                 Some(position.timestamp_ms.to_string()),
-                Some(is_deleted.to_string()),
+                Some(is_delete.to_string()),
             ];
             arrays.iter_mut().zip(texts).for_each(|(array, text)| array.push(text));
         }
