@@ -12,6 +12,7 @@ pub mod objects;
 pub mod opensearch;
 mod payload;
 pub mod postgres;
+mod rejections;
 mod requests;
 mod routes;
 pub mod splunk;

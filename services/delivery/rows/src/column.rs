@@ -1,8 +1,9 @@
 //! The types of columns. They are those of Iceberg, and every value may be null.
 
 use std::fmt;
+use std::mem::replace;
 
-use crate::Form;
+use crate::{Form, Row, Value};
 
 /// The most columns of a file or table, including nested ones.
 pub const COLUMNS_MAX: usize = 1000;
@@ -191,4 +192,20 @@ pub(crate) fn position_of(items: &[impl Named], name: &str, ignores_case: bool) 
         None if ignores_case => items.iter().position(|item| is_equal_without_case(item.name(), name)),
         exact => exact,
     }
+}
+
+/// The column of each field, out of `count`. No two fields get the same one, and the exact name has priority.
+pub fn match_fields(
+    row: &Row<'_>,
+    count: usize,
+    mut exact: impl FnMut(&str) -> Option<usize>,
+    similar: impl Fn(&str, &Value<'_>) -> Option<usize>,
+) -> Vec<Option<usize>> {
+    let mut is_taken = vec![false; count];
+    let mut take = |at: &usize| !replace(&mut is_taken[*at], true);
+    let mut columns: Vec<_> = row.iter().map(|(name, _)| exact(name).filter(&mut take)).collect();
+    for (column, (name, value)) in columns.iter_mut().zip(row).filter(|(column, _)| column.is_none()) {
+        *column = similar(name, value).filter(&mut take);
+    }
+    columns
 }

@@ -21,7 +21,9 @@ mod tests;
 mod typed;
 mod value;
 
-pub use column::{COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case};
+pub use column::{
+    COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case, match_fields,
+};
 pub use columns::{Columns, Growth, Guess};
 pub use declarations::Declarations;
 pub use fitting::{Fitting, Overflow, Rules, joined};

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::Type;
+use crate::column::PRECISION_MAX;
 use crate::fit::DAY_MICROS;
 
 /// The most levels of lists, maps and structs in a decoded value.
@@ -83,6 +85,26 @@ impl<'a> Value<'a> {
 
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
+    }
+
+    /// The type of a new column for it. None if it is null or nested, or has too many digits.
+    pub fn primitive_type(&self) -> Option<Type> {
+        let widest = |scale| Type::Decimal { precision: PRECISION_MAX, scale };
+        Some(match self {
+            Value::Boolean(_) => Type::Boolean,
+            Value::Long(_) => Type::Long,
+            Value::Float(_) => Type::Float,
+            Value::Number(text) if text != "-0" && !text.contains(['.', 'e', 'E']) => widest(0),
+            Value::Double(_) | Value::Number(_) => Type::Double,
+            Value::Decimal { scale: scale @ ..=PRECISION_MAX, .. } => widest(*scale),
+            Value::Date { .. } => Type::Date,
+            Value::Time { .. } => Type::Time,
+            Value::Timestamp { has_zone, .. } => Type::Timestamp { has_zone: *has_zone },
+            Value::String(_) => Type::String,
+            Value::Uuid(_) => Type::Uuid,
+            Value::Bytes(_) => Type::Bytes,
+            _ => return None,
+        })
     }
 
     /// The fields of a struct. Any other value becomes the one field `name`.

@@ -15,7 +15,7 @@ mod upserts;
 
 use futures_util::future::BoxFuture;
 use host::Host;
-use rows::{Row, RowError};
+use rows::RowError;
 
 use self::catalog::Stored;
 use self::insert::{Insert, Token};
@@ -23,11 +23,12 @@ use self::server::Server;
 use self::types::{POSITION, quoted};
 use self::upserts::Upserts;
 use super::endpoint::{self, Endpoint};
-use super::keyed::{Age, Mark, Rejections};
+use super::keyed::{Age, Mark};
 use super::payload::batch_id;
-use super::tables::planner::{Layout, Planner};
+use super::rejections::Rejections;
+use super::tables::planner::Layout;
 use super::tables::{self, PLANS_MAX, Rules};
-use crate::batch::{Batch, share_thread};
+use crate::batch::Batch;
 use crate::changes::{self, Change, Mode};
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
 use crate::fitting;
@@ -136,7 +137,7 @@ impl Destination for ClickHouse {
             let (stored, layout) = self.prepare(batch).await?;
             let mut rejections = Rejections::default();
             let mut records = layout.accepted;
-            exclude(batch, layout.rejections, &mut rejections, &mut records);
+            rejections.exclude(batch, layout.rejections, &mut records);
             if !stored.table.exists() {
                 self.remember_deletions(batch, &records);
             } else if self.is_keyed() {
@@ -154,11 +155,6 @@ impl Destination for ClickHouse {
     }
 }
 
-fn exclude(batch: &Batch, new: Vec<Rejection>, all: &mut Rejections, records: &mut Vec<usize>) {
-    new.into_iter().for_each(|it| all.add(batch, it.index, it.reason));
-    records.retain(|index| all.allows(*index));
-}
-
 impl ClickHouse {
     fn is_keyed(&self) -> bool {
         self.rules.changes.mode() != Mode::Append
@@ -169,7 +165,7 @@ impl ClickHouse {
         let mut previous = None;
         for _ in 0..PLANS_MAX {
             let stored = self.describe().await?;
-            let layout = self.layout(&stored, batch, batch.stops_at_rejection).await;
+            let layout = stored.table.layout(&stored.types, &self.rules, batch).await;
             if !layout.table.columns.starts_with(&stored.table.columns) {
                 for (old, new) in stored.table.columns.iter().zip(&layout.table.columns) {
                     if old != new {
@@ -194,43 +190,6 @@ impl ClickHouse {
         Err(Failure::Unavailable(format!("the columns of the table {} keep changing", self.name)))
     }
 
-    async fn layout(&self, stored: &Stored, batch: &Batch, stops: bool) -> Layout {
-        let mut planner = Planner::new(&stored.table, &stored.types, &self.rules);
-        let mut accepted = Vec::new();
-        let mut rejections = Vec::new();
-        for (index, record) in batch.records.iter().enumerate() {
-            share_thread(index).await;
-            let has_schema = batch.decoder.has_schema(record);
-            let added =
-                match stored.table.change(&self.rules, &*batch.decoder, record).map(|(change, _)| change) {
-                    Ok(Change::Skip) => continue,
-                    Ok(Change::Truncate) => Ok(()),
-                    Ok(change) if planner.is_early(&change) => Ok(()),
-                    Ok(Change::Append { row, columns }) => {
-                        planner.add(&Row::new(), &stored.flattened(&self.rules, row), columns, has_schema)
-                    }
-                    Ok(Change::Upsert { key, row, columns, .. }) => {
-                        planner.add(&key, &stored.flattened(&self.rules, row), columns, has_schema)
-                    }
-                    Ok(Change::Delete { key } | Change::Move { from: key, .. }) => {
-                        planner.add(&key, &key, None, has_schema)
-                    }
-                    Err(why) => Err(why),
-                };
-            match added {
-                Ok(()) => {
-                    accepted.push(index);
-                    planner.note_overflows(batch, index);
-                }
-                Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
-            }
-            if stops && !rejections.is_empty() {
-                break;
-            }
-        }
-        planner.finish(accepted, rejections)
-    }
-
     /// Every other change would have created the table.
     fn remember_deletions(&mut self, batch: &Batch, records: &[usize]) {
         for record in records.iter().map(|index| &batch.records[*index]) {
@@ -250,12 +209,12 @@ impl ClickHouse {
     /// Empty unless the record has a whole row.
     fn whole_row(&self, stored: &Stored, batch: &Batch, index: usize) -> Result<Vec<u8>, RowError> {
         let record = &batch.records[index];
-        let row = match stored.table.change(&self.rules, &*batch.decoder, record)?.0 {
+        let row = match stored.table.change(&stored.types, &self.rules, &*batch.decoder, record)?.0 {
             Change::Append { row, .. } => row,
             Change::Upsert { row, unchanged, .. } if unchanged.is_empty() => row,
             _ => return Ok(Vec::new()),
         };
-        Ok(stored.encode(&self.rules, row, batch.decoder.has_schema(record))?.bytes)
+        Ok(stored.encode(&self.rules, &row, batch.decoder.has_schema(record))?.bytes)
     }
 
     async fn append(
@@ -277,20 +236,20 @@ impl ClickHouse {
             return Ok(());
         }
         let found = insert.check(&records, stops).await?;
-        exclude(batch, found, rejections, &mut records);
+        rejections.exclude(batch, found, &mut records);
         let Some(why) = insert.send(&records, token(&records)).await? else { return Ok(()) };
         if self.is_exactly_once || !why.is_of_computation() {
             return Err(insert.unexplained(&why));
         }
         // Only the table itself has its views and shards.
         let found = insert.bisect(&self.name, &records, stops).await?;
-        exclude(batch, found, rejections, &mut records);
+        rejections.exclude(batch, found, &mut records);
         Ok(())
     }
 
     async fn forecast(&self, batch: &Batch) -> Result<Forecast, Failure> {
         let stored = &self.describe().await?;
-        let layout = self.layout(stored, batch, false).await;
+        let layout = stored.table.layout(&stored.types, &self.rules, batch).await;
         let mut forecast = layout.forecast(&stored.table);
         if !stored.table.exists() {
             return Ok(forecast);

@@ -12,7 +12,6 @@ use super::payload::derived_id;
 use super::tables::field_error;
 use crate::batch::{Batch, Record};
 use crate::changes::{Applied, KeyAction, KeyState, Position};
-use crate::destination::Rejection;
 
 /// Identifies a change. The destination stores that of each key's last change as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,31 +170,4 @@ impl Versions {
 
 pub(super) fn without_stored_value(field: &str) -> RowError {
     field_error(field, "has a placeholder, and no stored value can replace it")
-}
-
-/// The rejections of a batch, which may be found in any order.
-#[derive(Default)]
-pub(super) struct Rejections {
-    reasons: BTreeMap<usize, String>,
-    /// Where a batch ends that stops at a rejection.
-    end: Option<usize>,
-}
-
-impl Rejections {
-    pub(super) fn add(&mut self, batch: &Batch, index: usize, reason: String) {
-        self.reasons.entry(index).or_insert(reason);
-        if batch.stops_at_rejection && self.end.is_none_or(|end| index < end) {
-            self.end = Some(batch.record_start(index));
-        }
-    }
-
-    /// Whether the record is still to be written.
-    pub(super) fn allows(&self, index: usize) -> bool {
-        self.end.is_none_or(|end| index < end) && !self.reasons.contains_key(&index)
-    }
-
-    pub(super) fn finish(self) -> Vec<Rejection> {
-        let count = if self.end.is_some() { 1 } else { usize::MAX };
-        self.reasons.into_iter().take(count).map(|(index, reason)| Rejection { index, reason }).collect()
-    }
 }

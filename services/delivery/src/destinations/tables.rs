@@ -110,6 +110,13 @@ pub(super) trait Dialect: Sync {
         Cow::Borrowed(field)
     }
 
+    /// Divides the fields that have several columns.
+    fn spread(&self, _table: &Table, _rules: &Rules, _row: &mut Row<'_>) {}
+
+    fn columns_of(&self, table: &Table, rules: &Rules, field: &str) -> Vec<usize> {
+        table.find(rules, field).into_iter().collect()
+    }
+
     /// Whether a new column can have this name.
     fn check_name(&self, name: &str) -> Result<(), NameError>;
 
@@ -186,21 +193,22 @@ impl Table {
     /// The change of a record, with its values in the forms of the columns.
     pub(super) fn change<'a>(
         &self,
+        dialect: &dyn Dialect,
         rules: &Rules,
         decoder: &'a dyn Decoder,
         record: &'a Record,
     ) -> Result<(Change<'a>, Position), RowError> {
         let (mut change, position) = rules.changes.ordered(decoder, record)?;
-        match &mut change {
-            Change::Append { row, columns: Some(schema) } => {
-                rows::keep_forms(row, schema, &self.row_columns, &[])
-            }
-            Change::Upsert { key, row, columns: Some(schema), .. } => {
-                let key: Vec<_> = key.iter().map(|(name, _)| name.to_string()).collect();
-                rows::keep_forms(row, schema, &self.row_columns, &key)
-            }
-            _ => {}
+        let (key, row, schema) = match &mut change {
+            Change::Append { row, columns } => (&[][..], row, columns),
+            Change::Upsert { key, row, columns, .. } => (&key[..], row, columns),
+            _ => return Ok((change, position)),
+        };
+        if let Some(schema) = schema {
+            let key: Vec<_> = key.iter().map(|(name, _)| name.to_string()).collect();
+            rows::keep_forms(row, schema, &self.row_columns, &key);
         }
+        dialect.spread(self, rules, row);
         Ok((change, position))
     }
 
@@ -249,15 +257,9 @@ impl Table {
         self.key.contains(&self.columns[at].name)
     }
 
-    /// The column of each field. No two fields get the same column, and the exact name has priority.
     fn targets(&self, dialect: &dyn Dialect, rules: &Rules, row: &Row<'_>) -> Vec<Option<usize>> {
-        let mut is_taken = vec![false; self.columns.len()];
-        let mut take = |at: &usize| !std::mem::replace(&mut is_taken[*at], true);
-        let mut targets: Vec<_> = row.iter().map(|(name, _)| self.position(name).filter(&mut take)).collect();
-        for (target, (name, _)) in targets.iter_mut().zip(row).filter(|(target, _)| target.is_none()) {
-            *target = self.find(rules, &dialect.column_name(name)).filter(&mut take);
-        }
-        targets
+        let similar = |name: &str, _: &Value<'_>| self.find(rules, &dialect.column_name(name));
+        rows::match_fields(row, self.columns.len(), |name| self.position(name), similar)
     }
 
     /// The column for the fields of a record that do not fit.

@@ -44,26 +44,13 @@ impl Shape {
     }
 
     pub(super) fn of_value(value: &Value) -> Shape {
-        let widest = |scale| Type::Decimal { precision: PRECISION_MAX, scale };
-        Shape::Primitive(match value {
-            Value::Null => return Shape::Unknown,
-            Value::List(_) => return Shape::List,
-            Value::Map(_) => return Shape::Map,
-            Value::Struct(_) => return Shape::Struct,
-            Value::Boolean(_) => Type::Boolean,
-            Value::Long(_) => Type::Long,
-            Value::Float(_) => Type::Float,
-            Value::Number(text) if text != "-0" && !text.contains(['.', 'e', 'E']) => widest(0),
-            Value::Double(_) | Value::Number(_) => Type::Double,
-            Value::Decimal { scale, .. } if *scale > PRECISION_MAX => Type::Json,
-            Value::Decimal { scale, .. } => widest(*scale),
-            Value::Date { .. } => Type::Date,
-            Value::Time { .. } => Type::Time,
-            Value::Timestamp { has_zone, .. } => Type::Timestamp { has_zone: *has_zone },
-            Value::String(_) => Type::String,
-            Value::Uuid(_) => Type::Uuid,
-            Value::Bytes(_) => Type::Bytes,
-        })
+        match value {
+            Value::Null => Shape::Unknown,
+            Value::List(_) => Shape::List,
+            Value::Map(_) => Shape::Map,
+            Value::Struct(_) => Shape::Struct,
+            _ => Shape::Primitive(value.primitive_type().unwrap_or(Type::Json)),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::mem::replace;
 
 use super::change::{Change, reserved, widest};
 use super::draft::{Draft, Shape};
-use crate::column::{find_from, is_same_name, position_of};
+use crate::column::{find_from, is_same_name, match_fields, position_of};
 use crate::fault::Fault;
 use crate::fit::{misfit, null_key, too_precise};
 use crate::{Growth, Overflow, Row, Type, Value};
@@ -43,23 +43,15 @@ impl Change<'_> {
         Ok(overflow)
     }
 
-    /// The column of each field. No two fields get the same one, and the exact name has priority.
     fn positions(&self, fields: &[Draft], row: &Row<'_>) -> Vec<Option<usize>> {
         let mut next = 0;
-        let mut exact = |name: &str| find_from(fields, &mut next, |field| is_same_name(&field.name, name));
-        let mut positions: Vec<_> = row.iter().map(|(name, _)| exact(name)).collect();
-        if !self.rules.ignores_case {
-            return positions;
-        }
-        let mut is_taken: Vec<_> =
-            fields.iter().map(|field| self.rules.overflow == Some(&*field.name)).collect();
-        positions.iter().flatten().for_each(|at| is_taken[*at] = true);
-        for ((name, value), position) in row.iter().zip(&mut positions) {
-            if position.is_none() && !value.is_null() {
-                *position = position_of(fields, name, true).filter(|at| !replace(&mut is_taken[*at], true));
-            }
-        }
-        positions
+        let exact = |name: &str| find_from(fields, &mut next, |field| is_same_name(&field.name, name));
+        let similar = |name: &str, value: &Value<'_>| {
+            let found =
+                (self.rules.ignores_case && !value.is_null()).then(|| position_of(fields, name, true))?;
+            found.filter(|at| self.rules.overflow != Some(&*fields[*at].name))
+        };
+        match_fields(row, fields.len(), exact, similar)
     }
 
     fn fit_field<'a>(

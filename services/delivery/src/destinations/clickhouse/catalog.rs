@@ -40,15 +40,11 @@ impl Stored {
     pub(super) fn encode(
         &self,
         rules: &Rules,
-        row: Row<'_>,
+        row: &Row<'_>,
         has_schema: bool,
     ) -> Result<BinaryRow, RowError> {
-        let row = self.flattened(rules, row);
-        Ok(BinaryRow::new(
-            self.format,
-            &self.table.columns,
-            self.table.cells(&self.types, rules, &row, has_schema)?,
-        ))
+        let cells = self.table.cells(&self.types, rules, row, has_schema)?;
+        Ok(BinaryRow::new(self.format, &self.table.columns, cells))
     }
 
     /// Servers without this type do not know its settings.

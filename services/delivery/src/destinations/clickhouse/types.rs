@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use jiff::tz::TimeZone;
-use rows::{Type, Value};
+use rows::{Row, Type, Value};
 
+use super::nested::Nesting;
 use crate::destinations::tables::cell::{Cell, Converted, Kind};
-use crate::destinations::tables::{Dialect, NameError, Reading, TableColumn};
+use crate::destinations::tables::{Dialect, NameError, Reading, Rules, Table, TableColumn};
 
 /// The columns of a table for upserts: the version of a change, and 1 for a delete.
 pub(super) const VERSION: &str = "_version";
@@ -39,6 +40,14 @@ pub(super) fn quoted(text: &str, quote: char) -> String {
 }
 
 impl Dialect for Types {
+    fn spread(&self, table: &Table, rules: &Rules, row: &mut Row<'_>) {
+        Nesting { table, rules, parents: &self.parents }.flatten(row);
+    }
+
+    fn columns_of(&self, table: &Table, rules: &Rules, field: &str) -> Vec<usize> {
+        Nesting { table, rules, parents: &self.parents }.columns_of(field)
+    }
+
     fn check_name(&self, name: &str) -> Result<(), NameError> {
         if self.parents.contains(name) {
             return Err(NameError::Nested);

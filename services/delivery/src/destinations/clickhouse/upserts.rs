@@ -16,9 +16,10 @@ use super::types::{DELETED, POSITION, VERSION};
 use crate::batch::{Batch, share_thread};
 use crate::changes::Change;
 use crate::destination::Failure;
-use crate::destinations::keyed::{Age, Mark, Rejections, Versions, without_stored_value};
+use crate::destinations::keyed::{Age, Mark, Versions};
 use crate::destinations::payload::batch_id;
-use crate::destinations::tables::Evolution;
+use crate::destinations::rejections::Rejections;
+use crate::destinations::tables::{Dialect, Rules};
 
 /// The most steps of a round that need a stored row.
 const READS_MAX: usize = 2000;
@@ -104,7 +105,7 @@ impl<'a> Upserts<'a> {
             let mut steps = Vec::new();
             for (key, mark) in deletes {
                 let key = vec![(name.as_str().into(), Value::String(key.as_str().into()))];
-                let row = stored.encode(&destination.rules, key, false).ok();
+                let row = stored.encode(&destination.rules, &key, false).ok();
                 steps.extend(row.map(|row| self.delete(row, *mark, version_of(mark.position()))));
             }
             self.send(&self.plan(&steps).await?).await?;
@@ -122,9 +123,10 @@ impl<'a> Upserts<'a> {
     fn steps(&mut self, index: usize) -> Result<Vec<Step>, RowError> {
         let Upserts { destination, stored, batch, checks_order, .. } = *self;
         let record = &batch.records[index];
-        let (change, position) = stored.table.change(&destination.rules, &*batch.decoder, record)?;
+        let (change, position) =
+            stored.table.change(&stored.types, &destination.rules, &*batch.decoder, record)?;
         let mut step = |operation, row: Row<'_>| {
-            let row = stored.encode(&destination.rules, row, batch.decoder.has_schema(record))?;
+            let row = stored.encode(&destination.rules, &row, batch.decoder.has_schema(record))?;
             let key = row.values(stored.format, &stored.key);
             if key.len() > KEY_BYTES_MAX / 2 {
                 return Err(RowError(format!("the key has more than {} bytes", KEY_BYTES_MAX / 2)));
@@ -144,7 +146,7 @@ impl<'a> Upserts<'a> {
             Change::Truncate => vec![step(Operation::Truncate, Row::new())?],
             Change::Delete { key } => vec![step(Operation::Delete, key)?],
             Change::Upsert { row, unchanged, .. } => {
-                vec![step(upsert(destination, stored, unchanged)?, row)?]
+                vec![step(upsert(&destination.rules, stored, unchanged), row)?]
             }
             Change::Move { from, to } => {
                 let delete = step(Operation::Delete, from)?;
@@ -272,24 +274,17 @@ impl<'a> Upserts<'a> {
     }
 }
 
-fn upsert(
-    destination: &ClickHouse,
-    stored: &Stored,
-    mut placeholders: Vec<String>,
-) -> Result<Operation, RowError> {
-    let mut kept = Vec::new();
-    for field in &placeholders {
-        let columns = stored.columns_of(&destination.rules, field);
-        if columns.is_empty() && destination.rules.evolution != Evolution::Ignore {
-            return Err(without_stored_value(field));
-        }
-        kept.extend(columns);
+fn upsert(rules: &Rules, stored: &Stored, mut placeholders: Vec<String>) -> Operation {
+    let Stored { table, types, .. } = stored;
+    let mut kept: Vec<_> =
+        placeholders.iter().flat_map(|field| types.columns_of(table, rules, field)).collect();
+    if kept.is_empty() {
+        return Operation::Replace;
     }
     kept.sort_unstable();
-    Ok(if kept.is_empty() {
-        Operation::Replace
-    } else {
-        let overflow = stored.table.overflow(&stored.types, &destination.rules, false);
-        Operation::Update { kept, overflow, field: placeholders.swap_remove(0) }
-    })
+    Operation::Update {
+        kept,
+        overflow: table.overflow(types, rules, false),
+        field: placeholders.swap_remove(0),
+    }
 }

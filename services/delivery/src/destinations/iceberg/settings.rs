@@ -8,6 +8,7 @@ use rows::{Column, Fitting, Growth, Type};
 use super::inference::Inference;
 use crate::changes::{Changes, Mode};
 use crate::destination::Failure;
+use crate::destinations::tables::Evolution;
 use crate::options::{Choice, Flag, Number, Options, Pairs, SettingError, Text, settings};
 
 settings! { SETTINGS;
@@ -19,7 +20,7 @@ settings! { SETTINGS;
     IDENTIFIER_FIELDS: Flag = Flag, "table.identifier.fields" = "true", Operation,
         "Whether the schema of a new table names the key. Unity Catalog needs `false`.";
     EVOLUTION: Choice<Evolution> =
-        Choice(&[("true", Evolution::Grow), ("false", Evolution::Reject), ("ignore", Evolution::Ignore)]),
+        Choice(&[("true", Evolution::Widen), ("false", Evolution::None), ("ignore", Evolution::Ignore)]),
         "schema.evolution" = "true", Output,
         "Adds columns, and widens int, float and decimal. `ignore` drops the fields that have no column.";
     REWRITES: Flag = Flag, "schema.rewrite", Output,
@@ -36,13 +37,6 @@ settings! { SETTINGS;
         "Older snapshots expire. The default is a day in a table that Weir has created, and otherwise no limit.";
     SNAPSHOTS: Number = Number(1..=10_000), "snapshots.max", Operation,
         "Further snapshots expire. The default is 500 in a table that Weir has created, and otherwise no limit.";
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Evolution {
-    Grow,
-    Reject,
-    Ignore,
 }
 
 pub(super) struct Settings {
@@ -92,7 +86,7 @@ impl Settings {
         let fitting = crate::fitting::read(options)?;
         let changes = Changes::new(options)?;
         let rewrites = options.find(&REWRITES)?;
-        let settles_types = options.has_new_defaults() && evolution == Evolution::Grow;
+        let settles_types = options.has_new_defaults() && evolution == Evolution::Widen;
         Ok(Settings {
             settles_types,
             creates_from_one_record: options.has_new_defaults(),
@@ -104,7 +98,7 @@ impl Settings {
             properties,
             has_identifier_fields: options.get(&IDENTIFIER_FIELDS)?,
             drops_unknown_fields: evolution == Evolution::Ignore,
-            growth: if evolution == Evolution::Grow { Growth::AddAndWiden } else { Growth::None },
+            growth: if evolution == Evolution::Widen { Growth::AddAndWiden } else { Growth::None },
             decodes_types: options.get(&DECODES)?,
             copies_on_write: options.get(&COPIES)?,
             maintenance,

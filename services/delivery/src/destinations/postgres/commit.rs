@@ -11,6 +11,7 @@ use super::versions::Versions;
 use crate::batch::Batch;
 use crate::changes::Mode;
 use crate::destination::{Failure, Rejection};
+use crate::destinations::rejections::Rejections;
 use crate::destinations::tables::planner::Layout;
 use crate::destinations::tables::{PLANS_MAX, Table};
 
@@ -48,22 +49,24 @@ impl Postgres {
             }
             let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
             load.positions = self.positions.as_ref();
-            let mut rejections = [&layout.rejections[..], &bad_rows].concat();
+            let mut rejections = Rejections::default();
             let mut indexes = layout.accepted.clone();
+            let mut known = [&layout.rejections[..], &bad_rows].concat();
             if self.staging.is_some() {
-                rejections.extend(redshift::check(&load, &indexes).await);
+                known.extend(redshift::check(&load, &indexes).await);
             }
-            remove_rejected(batch, &mut rejections, &mut indexes);
+            rejections.exclude(batch, known, &mut indexes);
             let earlier = pieces.rejections(batch);
             match &self.staging {
                 _ if indexes.is_empty() => {}
                 None => {
-                    let write = self.write_pieces(load, &indexes, &rejections, &mut pieces, &layout);
+                    let known = rejections.clone().finish();
+                    let write = self.write_pieces(load, &indexes, &known, &mut pieces, &layout);
                     let Some(found) = Box::pin(write).await? else {
                         attempts = 0..PLANS_MAX;
                         continue;
                     };
-                    rejections.extend(found);
+                    rejections.exclude(batch, found, &mut indexes);
                 }
                 Some(staging) => match Box::pin(staging.load(&load, &indexes)).await {
                     Err(QueryError { reason: Some(_), .. }) if bad_rows.is_empty() => {
@@ -74,8 +77,8 @@ impl Postgres {
                     result => result?,
                 },
             }
-            rejections.extend(earlier);
-            remove_rejected(batch, &mut rejections, &mut indexes);
+            rejections.exclude(batch, earlier, &mut indexes);
+            let rejections = rejections.finish();
             self.progress.store(connection, batch, &rejections).await?;
             connection.run("COMMIT").await?;
             return Ok(rejections);
@@ -163,16 +166,4 @@ impl Postgres {
             load.positions = positions;
         }
     }
-}
-
-/// Sorts the rejections. If the batch stops at the first one, the later records and rejections are removed too.
-fn remove_rejected(batch: &Batch, rejections: &mut Vec<Rejection>, indexes: &mut Vec<usize>) {
-    rejections.sort_by_key(|rejection| rejection.index);
-    rejections.dedup_by_key(|rejection| rejection.index);
-    if let Some(first) = rejections.first().filter(|_| batch.stops_at_rejection) {
-        let end = batch.record_start(first.index);
-        indexes.retain(|index| *index < end);
-        rejections.truncate(1);
-    }
-    indexes.retain(|index| rejections.binary_search_by_key(index, |it| it.index).is_err());
 }

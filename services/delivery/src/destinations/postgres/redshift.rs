@@ -168,7 +168,7 @@ pub(super) async fn check(load: &Load<'_>, indexes: &[usize]) -> Vec<Rejection> 
 fn line(load: &Load<'_>, index: usize) -> Result<Vec<u8>, RowError> {
     let Load { catalog, batch, .. } = load;
     let record = &batch.records[index];
-    let (change, _) = load.table.change(&catalog.rules, &*batch.decoder, record)?;
+    let (change, _) = load.table.change(&catalog.types, &catalog.rules, &*batch.decoder, record)?;
     let Change::Append { row, .. } = &change else { return Ok(Vec::new()) };
     let mut line = vec![b'{'];
     let cells = load.table.cells(&catalog.types, &catalog.rules, row, batch.decoder.has_schema(record))?;

@@ -79,7 +79,8 @@ pub(super) struct Encoder<'a> {
 impl Encoder<'_> {
     /// The layout must have accepted the record.
     pub(super) fn step(&self) -> Result<Step, RowError> {
-        let (change, position) = self.table.change(&self.catalog.rules, self.decoder, self.record)?;
+        let (change, position) =
+            self.table.change(&self.catalog.types, &self.catalog.rules, self.decoder, self.record)?;
         let (action, rows, unchanged) = match &change {
             Change::Skip => (Action::Check, [None, None], &[][..]),
             Change::Truncate => (Action::Truncate, [None, None], &[][..]),

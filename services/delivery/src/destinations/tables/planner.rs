@@ -13,6 +13,7 @@ use super::{Dialect, Evolution, Reading, Rules, Table, TableColumn, field_error}
 use crate::batch::{Batch, Decoder, Record, share_thread};
 use crate::changes::Change;
 use crate::destination::{Forecast, ForecastColumn, Rejection};
+use crate::destinations::keyed::without_stored_value;
 
 /// A delivery adds no column beyond this number, except the overflow column.
 const COLUMNS_MAX: usize = 1000;
@@ -61,7 +62,17 @@ impl Table {
         starts: &BTreeMap<i32, i64>,
         end: usize,
     ) -> Layout {
-        let mut planner = Planner::new(self, dialect, rules);
+        let mut planner = Planner {
+            dialect,
+            rules,
+            stored: self.columns.len(),
+            table: self.clone(),
+            decoder: &*batch.decoder,
+            followed: Vec::new(),
+            has_retyped: false,
+            overflowed: Vec::new(),
+            notes: BTreeSet::new(),
+        };
         let mut accepted = Vec::new();
         let mut first_retyping = None;
         let mut truncates = Vec::new();
@@ -71,14 +82,12 @@ impl Table {
             if starts.get(&record.partition).is_some_and(|start| record.offset < *start) {
                 continue;
             }
-            planner.source = Some((&*batch.decoder, record));
-            let change = planner.table.change(rules, &*batch.decoder, record).map(|(change, _)| change);
-            match change.and_then(|it| planner.add_change(&it, batch.decoder.has_schema(record)).map(|()| it))
-            {
+            let change = planner.table.change(dialect, rules, planner.decoder, record);
+            match change.and_then(|(it, _)| planner.add_change(record, &it).map(|()| it)) {
                 Ok(Change::Skip) => {}
                 Ok(change) => {
                     accepted.push(index);
-                    planner.note_overflows(batch, index);
+                    batch.overflows.note(index, &std::mem::take(&mut planner.overflowed));
                     if std::mem::take(&mut planner.has_retyped) && first_retyping.is_none() {
                         first_retyping = Some(batch.record_start(index)).filter(|start| *start > accepted[0]);
                     }
@@ -92,18 +101,17 @@ impl Table {
                 }
             }
         }
-        Layout { truncates, first_retyping, ..planner.finish(accepted, rejections) }
+        Layout { table: planner.table, accepted, truncates, rejections, first_retyping, notes: planner.notes }
     }
 }
 
-pub(in crate::destinations) struct Planner<'a> {
+struct Planner<'a> {
     dialect: &'a dyn Dialect,
     rules: &'a Rules,
     /// The number of columns that exist.
     stored: usize,
     table: Table,
-    /// The record that is being added, if it is known.
-    source: Option<(&'a dyn Decoder, &'a Record)>,
+    decoder: &'a dyn Decoder,
     /// The last schema whose types the columns have followed.
     followed: Vec<Column>,
     has_retyped: bool,
@@ -115,6 +123,7 @@ pub(in crate::destinations) struct Planner<'a> {
 /// What one record needs. It changes the table only if the record is accepted.
 #[derive(Default)]
 struct Draft<'r> {
+    record: Option<&'r Record>,
     schema: &'r [Column],
     has_schema: bool,
     /// Sorted names of columns.
@@ -127,36 +136,6 @@ struct Draft<'r> {
 }
 
 impl<'a> Planner<'a> {
-    pub(crate) fn new(stored: &Table, dialect: &'a dyn Dialect, rules: &'a Rules) -> Planner<'a> {
-        Planner {
-            dialect,
-            rules,
-            stored: stored.columns.len(),
-            table: stored.clone(),
-            source: None,
-            followed: Vec::new(),
-            has_retyped: false,
-            overflowed: Vec::new(),
-            notes: BTreeSet::new(),
-        }
-    }
-
-    pub(crate) fn finish(self, accepted: Vec<usize>, rejections: Vec<Rejection>) -> Layout {
-        Layout {
-            table: self.table,
-            accepted,
-            truncates: Vec::new(),
-            rejections,
-            first_retyping: None,
-            notes: self.notes,
-        }
-    }
-
-    /// Call it for each record that `add` has accepted.
-    pub(crate) fn note_overflows(&mut self, batch: &Batch, index: usize) {
-        batch.overflows.note(index, &std::mem::take(&mut self.overflowed));
-    }
-
     fn evolution(&self) -> Evolution {
         let is_new = if self.rules.has_new_defaults { !self.table.exists() } else { self.stored == 0 };
         match self.rules.evolution {
@@ -166,47 +145,42 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether the change is a delete that leaves the type of the key to the first row.
-    pub(crate) fn is_early(&self, change: &Change<'_>) -> bool {
-        !self.table.exists() && self.rules.untyped_key(change).is_some()
-    }
-
-    fn add_change(&mut self, change: &Change<'_>, has_schema: bool) -> Result<(), RowError> {
+    fn add_change(&mut self, record: &Record, change: &Change<'_>) -> Result<(), RowError> {
         match change {
             Change::Skip | Change::Truncate => Ok(()),
-            _ if self.is_early(change) => Ok(()),
-            Change::Append { row, columns } => self.add(&Row::new(), row, *columns, has_schema),
-            Change::Delete { key } => self.add(key, key, None, has_schema),
+            // Such a delete leaves the type of the key to the first row.
+            _ if !self.table.exists() && self.rules.untyped_key(change).is_some() => Ok(()),
+            Change::Append { row, columns } => self.add(record, &Row::new(), row, *columns),
+            Change::Delete { key } => self.add(record, key, key, None),
             Change::Move { from, to } => {
-                [from, to].into_iter().try_for_each(|key| self.add(key, key, None, has_schema))
+                [from, to].into_iter().try_for_each(|key| self.add(record, key, key, None))
             }
             Change::Upsert { key, row, columns, unchanged } => {
-                let is_lost = |name: &&String| {
-                    self.table.find(self.rules, name).is_none() && self.evolution() != Evolution::Ignore
-                };
-                match unchanged.iter().find(is_lost) {
-                    Some(name) => {
-                        Err(field_error(name, "has a placeholder, and no stored value can replace it"))
-                    }
-                    None => self.add(key, row, *columns, has_schema),
+                let is_lost =
+                    |name: &&String| self.dialect.columns_of(&self.table, self.rules, name).is_empty();
+                match unchanged.iter().find(is_lost).filter(|_| self.evolution() != Evolution::Ignore) {
+                    Some(name) => Err(without_stored_value(name)),
+                    None => self.add(record, key, row, *columns),
                 }
             }
         }
     }
 
     /// Changes nothing if it fails. `columns` may be declared ones, also if the record has no schema.
-    pub(crate) fn add(
+    fn add(
         &mut self,
+        record: &Record,
         key: &Row<'_>,
         row: &Row<'_>,
         columns: Option<&[Column]>,
-        has_schema: bool,
     ) -> Result<(), RowError> {
         let schema = columns.unwrap_or_default();
-        let mut draft = Draft { schema, has_schema, key: self.key(key)?, ..Draft::default() };
+        let has_schema = self.decoder.has_schema(record);
+        let mut draft =
+            Draft { record: Some(record), schema, has_schema, key: self.key(key)?, ..Draft::default() };
         let is_new_schema = !schema.is_empty() && self.followed != schema;
         if is_new_schema {
-            draft.widened = schema.iter().filter_map(|column| self.follow(column)).collect();
+            draft.widened = schema.iter().filter_map(|column| self.follow(column, &draft)).collect();
         }
         let overflow = self.overflow_name(has_schema);
         let targets = self.table.targets(self.dialect, self.rules, row);
@@ -336,21 +310,21 @@ impl<'a> Planner<'a> {
         column.is_widenable && self.evolution() == Evolution::Widen
     }
 
-    fn declared_type(&self, field: &Column, is_key: bool) -> String {
-        let name = self.source.and_then(|(decoder, record)| decoder.sql_type(record, &field.name));
+    fn declared_type(&self, field: &Column, is_key: bool, draft: &Draft<'_>) -> String {
+        let name = draft.record.and_then(|record| self.decoder.sql_type(record, &field.name));
         let named = name.and_then(|name| self.dialect.source_type(name, &field.kind));
         named.unwrap_or_else(|| self.dialect.new_type(Some(&field.kind), is_key))
     }
 
     /// The column of a schema's field, if it needs a wider type.
-    fn follow(&self, field: &Column) -> Option<(usize, TableColumn)> {
+    fn follow(&self, field: &Column, draft: &Draft<'_>) -> Option<(usize, TableColumn)> {
         let at = self.table.find(self.rules, &self.dialect.column_name(&field.name))?;
         let column = &self.table.columns[at];
         if !self.rules.has_new_defaults || !self.may_widen(column) {
             return None;
         }
-        let wanted =
-            Some(self.declared_type(field, self.table.is_key(at))).filter(|it| *it != column.sql_type)?;
+        let wanted = Some(self.declared_type(field, self.table.is_key(at), draft))
+            .filter(|it| *it != column.sql_type)?;
         Some((at, self.retyped(column, self.dialect.common_type(&column.sql_type, &wanted)?)))
     }
 
@@ -371,15 +345,15 @@ impl<'a> Planner<'a> {
             find(false).or_else(|| find(true).filter(|_| self.check(column, value, draft, true).is_err()));
         let checked = self.check(wider.as_ref().unwrap_or(column), value, draft, self.rules.fitting.rounds);
         draft.widened.extend(wider.map(|it| (at, it)));
-        checked.map_err(|why| self.with_declaration(at, why))
+        checked.map_err(|why| self.with_declaration(at, why, draft))
     }
 
     /// Adds the remedy if a column has not got its declared type.
-    fn with_declaration(&self, at: usize, error: RowError) -> RowError {
+    fn with_declaration(&self, at: usize, error: RowError, draft: &Draft<'_>) -> RowError {
         let column = &self.table.columns[at];
         let declared =
             self.rules.fitting.declared.iter().find(|it| it.name == column.name && column.is_added);
-        match declared.map(|it| self.declared_type(it, self.table.is_key(at))) {
+        match declared.map(|it| self.declared_type(it, self.table.is_key(at), draft)) {
             Some(wanted) if wanted != column.sql_type => RowError(format!(
                 "column.types needs ALTER TABLE or a new table to give the column the type {wanted}; {error}"
             )),
@@ -426,7 +400,7 @@ impl<'a> Planner<'a> {
         self.check_name(name)?;
         let declared = draft.schema.iter().find(|it| self.dialect.column_name(&it.name) == name);
         let sql_type = match declared {
-            Some(field) => self.declared_type(field, is_key),
+            Some(field) => self.declared_type(field, is_key, draft),
             None if value.is_null() => return Ok(()),
             None => self.dialect.new_type(inferred(value).as_ref(), is_key),
         };
@@ -472,20 +446,11 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// None for a JSON number with a fraction.
 fn inferred(value: &Value<'_>) -> Option<Type> {
-    Some(match value {
-        Value::Number(_) => return None,
-        Value::Boolean(_) => Type::Boolean,
-        Value::Long(_) => Type::Long,
-        Value::Float(_) => Type::Float,
-        Value::Double(_) => Type::Double,
-        Value::Decimal { scale, .. } => Type::Decimal { precision: 38.max(*scale), scale: *scale },
-        Value::Date { .. } => Type::Date,
-        Value::Time { .. } => Type::Time,
-        Value::Timestamp { has_zone, .. } => Type::Timestamp { has_zone: *has_zone },
-        Value::String(_) => Type::String,
-        Value::Uuid(_) => Type::Uuid,
-        Value::Bytes(_) => Type::Bytes,
-        Value::Null | Value::List(_) | Value::Map(_) | Value::Struct(_) => Type::Json,
-    })
+    match value {
+        Value::Number(_) => None,
+        Value::Decimal { scale, .. } => Some(Type::Decimal { precision: 38.max(*scale), scale: *scale }),
+        _ => Some(value.primitive_type().unwrap_or(Type::Json)),
+    }
 }
