@@ -13,7 +13,7 @@ settings! { SETTINGS;
         "`json` stores the objects and arrays of plain JSON [as JSON](delivery-rows.md#nested-values-as-json) in new columns.";
     OVERFLOW_COLUMN: Text = Text, "overflow.column", Output,
         "The JSON column for [values that do not fit](delivery-rows.md#the-overflow-column), or `none`. With \
-         `defaults=0.3` it is `_overflow` for appends, and for plain JSON with `mode=upsert`.";
+         `defaults=0.3` it is `_overflow`, except for `mode=debezium`.";
     ROUNDING: Flag = Flag, "rounding", Output,
         "[Rounds](delivery-rows.md#rounding) numbers and cuts times to the digits that their column has.";
     IGNORES_CASE: Flag = Flag, "names.ignore.case", Output,
@@ -55,7 +55,6 @@ pub(crate) fn read(options: &mut Options) -> Result<Fitting, SettingError> {
     }
     Ok(Fitting {
         overflow: overflow.map(str::to_owned),
-        overflows_with_schema: chosen.is_some() || mode == Mode::Append,
         rounds: declarations.rounds,
         ignores_case: declarations.ignores_case,
         converts: options.find(&CONVERTS)?.unwrap_or(options.has_new_defaults()),
@@ -77,15 +76,15 @@ mod tests {
     #[test]
     fn only_new_deliveries_overflow_by_default() {
         for (settings, expected) in [
-            (&[][..], [None, None]),
-            (&[NEW], [Some("_overflow"); 2]),
-            (&[NEW, ("mode", "upsert")], [Some("_overflow"), None]),
-            (&[NEW, ("mode", "debezium")], [None, None]),
-            (&[NEW, ("overflow.column", "none")], [None, None]),
-            (&[("overflow.column", "rest")], [Some("rest"); 2]),
+            (&[][..], None),
+            (&[NEW], Some("_overflow")),
+            (&[NEW, ("mode", "upsert")], Some("_overflow")),
+            (&[NEW, ("mode", "debezium")], None),
+            (&[NEW, ("overflow.column", "none")], None),
+            (&[("overflow.column", "rest")], Some("rest")),
         ] {
             let fitting = fitting(settings).unwrap();
-            assert_eq!([false, true].map(|has_schema| fitting.overflow_for(has_schema)), expected);
+            assert_eq!(fitting.overflow.as_deref(), expected);
             assert_eq!([fitting.converts, fitting.ignores_case], [settings.contains(&NEW); 2]);
         }
     }

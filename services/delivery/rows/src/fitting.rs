@@ -9,8 +9,6 @@ use crate::{Column, Row, Value};
 pub struct Fitting {
     /// The JSON column for values that have no other place.
     pub overflow: Option<String>,
-    /// Records with a schema use that column too.
-    pub overflows_with_schema: bool,
     pub rounds: bool,
     pub ignores_case: bool,
     /// A value may change its type if it loses nothing, such as a number in a text column.
@@ -22,13 +20,9 @@ pub struct Fitting {
 }
 
 impl Fitting {
-    pub fn overflow_for(&self, has_schema: bool) -> Option<&str> {
-        self.overflow.as_deref().filter(|_| !has_schema || self.overflows_with_schema)
-    }
-
     pub fn rules(&self, has_schema: bool) -> Rules<'_> {
         Rules {
-            overflow: self.overflow_for(has_schema),
+            overflow: self.overflow.as_deref(),
             rounds: self.rounds,
             ignores_case: self.ignores_case,
             converts: self.converts,

@@ -263,8 +263,8 @@ impl Table {
     }
 
     /// The column for the fields of a record that do not fit.
-    pub(super) fn overflow(&self, dialect: &dyn Dialect, rules: &Rules, has_schema: bool) -> Option<usize> {
-        self.find(rules, &dialect.column_name(rules.fitting.overflow_for(has_schema)?))
+    pub(super) fn overflow(&self, dialect: &dyn Dialect, rules: &Rules) -> Option<usize> {
+        self.find(rules, &dialect.column_name(rules.fitting.overflow.as_ref()?))
     }
 
     /// One entry for each column. It is None if the row lacks the field. A `Planner` must have accepted the row.
@@ -276,7 +276,7 @@ impl Table {
         has_schema: bool,
     ) -> Result<Vec<Option<Cell<'r>>>, RowError> {
         let mut cells: Vec<_> = self.columns.iter().map(|_| None).collect();
-        let overflow_at = self.overflow(dialect, rules, has_schema);
+        let overflow_at = self.overflow(dialect, rules);
         let mut overflow = Overflow::default();
         let reading = Reading { rounds: rules.fitting.rounds, has_schema };
         for ((name, value), target) in row.iter().zip(self.targets(dialect, rules, row)) {

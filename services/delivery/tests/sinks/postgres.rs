@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::{Config, NoTls};
 
-use crate::sinks::indexes;
+use crate::sinks::{indexes, values};
 use crate::support::{self, batch, batch_of, record};
 
 const PASSWORD: &str = "not-a-real-password";
@@ -103,13 +103,13 @@ fn open(port: u16, table: &str, settings: &[(&str, &str)]) -> Box<dyn Destinatio
 #[tokio::test]
 async fn a_query_returns_each_value_or_the_delivery_names_its_field() {
     let Some(server) = Server::start() else { return };
-    for mut topic in crate::sinks::values::Topic::all() {
-        let table = topic.name.clone();
-        let reported = topic.deliver(|| open(server.port, &table, &[NEW])).await;
-        topic.check(
-            &server.sql(&format!("SELECT to_jsonb(t) FROM {table} t")).await.replace(';', "\n"),
-            reported,
-        );
+    for (mode, settings) in [("appends", values::APPENDS), ("upserts", values::UPSERTS)] {
+        for mut topic in values::Topic::all() {
+            let table = format!("{}_{mode}", topic.name);
+            let reported = topic.deliver(|| open(server.port, &table, settings)).await;
+            let rows = server.sql(&format!("SELECT to_jsonb(t) FROM {table} t")).await;
+            topic.check(&rows.replace(';', "\n"), reported);
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use admin::registry::RegistryClient;
 use bytes::Bytes;
 use delivery::batch::{Batch, Record};
 use delivery::decoding::{Decoding, Settings};
-use delivery::destination::Destination;
+use delivery::destination::{Destination, Rejection};
 use delivery::destinations::{iceberg, objects};
 use delivery::options::Options;
 use serde_json::{Value, json};
@@ -18,13 +18,22 @@ use crate::sinks::{NEW, later, open};
 use crate::support::{self, context, software};
 
 const RECORDS: u64 = 40;
+pub(super) const APPENDS: &[(&str, &str)] = &[NEW];
+pub(super) const UPSERTS: &[(&str, &str)] = &[NEW, ("mode", "upsert"), ("key.fields", "id")];
 const SECOND: &str = "2023-11-14T22:13:20";
 
 /// A type of the field `v`, a value of it, and what a column of the first type in its history has for that value.
 type Version = (&'static str, &'static [u8], fn() -> Value);
 
 /// Each history has only changes that a registry accepts.
-const AVRO: [&[Version]; 4] = [
+const AVRO: [&[Version]; 6] = [
+    &[
+        (r#"{"type":"long","logicalType":"timestamp-millis"}"#, b"\x80\xa0\xab\xfe\xf9\x62", || {
+            json!(SECOND)
+        }),
+        (r#""long""#, b"\x0e", || json!(7)),
+    ],
+    &[(r#""int""#, b"\x0e", || json!(7)), (r#"["int","string"]"#, b"\x02\x02a", || json!("a"))],
     &[
         (r#"["null","string"]"#, b"\x02\x08paid", || json!("paid")),
         (r#"["null","string","long"]"#, b"\x02\x08paid", || json!("paid")),
@@ -40,7 +49,8 @@ const AVRO: [&[Version]; 4] = [
         (r#""double""#, b"\0\0\0\0\0\0\x23\x40", || json!(9.5)),
     ],
 ];
-const PROTOBUF: [&[Version]; 3] = [
+const PROTOBUF: [&[Version]; 4] = [
+    &[("int32", b"\x10\x07", || json!(7)), ("bool", b"\x10\x01", || json!(true))],
     &[
         ("google.protobuf.Timestamp", b"\x12\x0b\x08\x80\xe2\xcf\xaa\x06\x10\x95\x9a\xef\x3a", || {
             json!(format!("{SECOND}.123456"))
@@ -165,6 +175,17 @@ impl Topic {
         reported
     }
 
+    /// For a destination without an overflow column. It forgets the rejected records, whose reason must name a field.
+    pub(super) async fn deliver_or_reject(&mut self, mut destination: Box<dyn Destination>) {
+        let batch = self.batch(0, 0..self.records.len()).await;
+        for Rejection { index, reason } in destination.write(&batch).await.unwrap().iter().rev() {
+            let (_, record) = self.records.remove(*index);
+            let mut fields = record.as_object().unwrap().keys().filter(|name| *name != "id");
+            assert!(fields.any(|name| reason.contains(name)), "{record}: {reason}");
+        }
+        assert!(!self.records.is_empty(), "{}", self.name);
+    }
+
     /// `lines` has a JSON object for each row.
     pub(super) fn check(&self, lines: &str, reported: BTreeMap<String, u64>) {
         let mut rows: Vec<Value> =
@@ -228,7 +249,13 @@ async fn check_files(reader: &str, open: impl Fn(&str) -> Box<dyn Destination>) 
 
 #[tokio::test]
 async fn pyiceberg_returns_each_value_or_the_delivery_names_its_field() {
-    check_files("pyiceberg", |url| open(iceberg::open, &format!("iceberg+{url}"), &[NEW], &context(&[url])))
+    check_files("pyiceberg", |url| open(iceberg::open, &format!("iceberg+{url}"), APPENDS, &context(&[url])))
+        .await;
+}
+
+#[tokio::test]
+async fn pyiceberg_returns_each_value_of_upserts_or_the_delivery_names_its_field() {
+    check_files("pyiceberg", |url| open(iceberg::open, &format!("iceberg+{url}"), UPSERTS, &context(&[url])))
         .await;
 }
 

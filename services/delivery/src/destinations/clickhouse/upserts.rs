@@ -282,9 +282,5 @@ fn upsert(rules: &Rules, stored: &Stored, mut placeholders: Vec<String>) -> Oper
         return Operation::Replace;
     }
     kept.sort_unstable();
-    Operation::Update {
-        kept,
-        overflow: table.overflow(types, rules, false),
-        field: placeholders.swap_remove(0),
-    }
+    Operation::Update { kept, overflow: table.overflow(types, rules), field: placeholders.swap_remove(0) }
 }

@@ -53,7 +53,7 @@ impl<'a> Creation<'a> {
                 *name = root.to_owned().into();
             }
         }
-        let overflows = fitting.overflow_for(has_schema).is_some();
+        let overflows = fitting.overflow.is_some();
         match partition_by.check_row(&row, fitting.rounds || overflows, &mut self.time_types) {
             // The value goes to the overflow column, and so does not decide on a type.
             Err(_) if overflows => row.retain(|(name, _)| {

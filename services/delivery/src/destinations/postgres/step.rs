@@ -124,7 +124,7 @@ impl Encoder<'_> {
         if matches!(action, Action::Upsert | Action::Update) {
             let keeps =
                 |at: &usize| action == Action::Update || !self.becomes_null(&self.table.columns[*at], action);
-            step.shape.merged = self.table.overflow(types, rules, has_schema).filter(keeps);
+            step.shape.merged = self.table.overflow(types, rules).filter(keeps);
         }
         let unchanged: Vec<_> = unchanged.iter().filter_map(|name| self.table.find(rules, name)).collect();
         for (at, (column, cell)) in self.table.columns.iter().zip(cells).enumerate() {

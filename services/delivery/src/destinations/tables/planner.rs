@@ -182,7 +182,7 @@ impl<'a> Planner<'a> {
         if is_new_schema {
             draft.widened = schema.iter().filter_map(|column| self.follow(column, &draft)).collect();
         }
-        let overflow = self.overflow_name(has_schema);
+        let overflow = self.overflow_name();
         let targets = self.table.targets(self.dialect, self.rules, row);
         for ((field, value), target) in row.iter().zip(&targets) {
             let name = target.map_or_else(
@@ -250,8 +250,8 @@ impl<'a> Planner<'a> {
     }
 
     /// None unless the table has the overflow column or may get it.
-    fn overflow_name(&self, has_schema: bool) -> Option<Cow<'a, str>> {
-        let name = self.dialect.column_name(self.rules.fitting.overflow_for(has_schema)?);
+    fn overflow_name(&self) -> Option<Cow<'a, str>> {
+        let name = self.dialect.column_name(self.rules.fitting.overflow.as_ref()?);
         let may_add = (self.table.is_own || !self.table.exists())
             && matches!(self.evolution(), Evolution::Widen | Evolution::Add);
         (may_add || self.table.find(self.rules, &name).is_some()).then_some(name)

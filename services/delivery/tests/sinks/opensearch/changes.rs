@@ -185,6 +185,7 @@ pub(super) async fn check_real_server(url: &str) {
     search.check_rejections_and_preview().await;
     search.check_long_truncate().await;
     search.check_histories(0..4).await;
+    a_search_returns_each_value_or_a_rejection_names_its_field(&search).await;
 }
 
 async fn fake() -> Search {
@@ -252,4 +253,12 @@ async fn a_truncate_keeps_the_documents_of_other_topics() {
 async fn two_rows_cannot_share_a_key() {
     let search = fake().await;
     crate::support::model::assert_rejects_a_shared_key(|settings| search.open("shifted", settings)).await;
+}
+
+async fn a_search_returns_each_value_or_a_rejection_names_its_field(search: &Search) {
+    for mut topic in host::sim::seeds(2).map(crate::sinks::values::Topic::of_json) {
+        topic.deliver_or_reject(search.open(&topic.name, &[])).await;
+        let documents = search.documents(&topic.name).await;
+        topic.check(&documents.iter().map(Value::to_string).collect::<String>(), Default::default());
+    }
 }
