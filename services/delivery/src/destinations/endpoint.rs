@@ -85,33 +85,23 @@ impl Endpoint {
         headers: &[(&'static str, &str)],
         body: Bytes,
     ) -> Result<Response<Bytes>, Failure> {
-        let Some(tokens) = &self.tokens else {
-            return self.send_once(method, target, headers, body).await;
-        };
-        let send_with = |token: String| {
-            let method = method.clone();
-            let body = body.clone();
-            async move {
-                let bearer = format!("Bearer {token}");
-                let mut all = headers.to_vec();
-                all.push(("authorization", &bearer));
-                self.send_once(method, target, &all, body).await
-            }
-        };
+        let send_with = |token| self.send_once(&method, target, headers, token, body.clone());
+        let Some(tokens) = &self.tokens else { return send_with(None).await };
         let token = tokens.get(None).await?;
-        let response = send_with(token.clone()).await?;
+        let response = send_with(Some(token.clone())).await?;
         // A token can be revoked before it expires. Iceberg's catalogs also use 419 for that.
         if [401, 419].contains(&response.status().as_u16()) {
-            return send_with(tokens.get(Some(&token)).await?).await;
+            return send_with(Some(tokens.get(Some(&token)).await?)).await;
         }
         Ok(response)
     }
 
     async fn send_once(
         &self,
-        method: Method,
+        method: &Method,
         target: &str,
         headers: &[(&'static str, &str)],
+        token: Option<String>,
         body: Bytes,
     ) -> Result<Response<Bytes>, Failure> {
         self.check_pause()?;
@@ -120,12 +110,15 @@ impl Endpoint {
         let server = &self.server;
         // An error may quote a record several times.
         let bytes_max = self.response_bytes_max.unwrap_or(RESPONSE_BYTES_MAX + 3 * body.len());
-        let mut request = Request::builder().method(&method).uri(url);
+        let mut request = Request::builder().method(method).uri(url);
         if !method.is_safe() && body.is_empty() {
             // hyper leaves it out, and some load balancers then respond with 411.
             request = request.header("content-length", "0");
         }
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        if let Some(token) = token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
         let mut request = request
             .body(Full::new(body))
             .map_err(|why| Failure::Refused(format!("cannot build a request for {server}: {why}")))?;

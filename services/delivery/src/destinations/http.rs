@@ -3,6 +3,8 @@
 //! **Invariant:** the id of a request derives from the plan and from the offsets in the request, so a repeated request
 //! has the same id, and two requests with different records never do.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -13,8 +15,8 @@ use rows::RowError;
 
 use super::endpoint::{self, Endpoint, header_value};
 use super::payload::{self, Payload, batch_id, derived_id, guid};
-use super::requests::{self, Limits, Requests};
-use crate::batch::{Batch, Record};
+use super::requests::{self, Encode, Limits, Requests};
+use crate::batch::Batch;
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
 use crate::options::{Choice, Options, Pairs, SettingError, Table, Text, settings};
 
@@ -66,7 +68,6 @@ struct Http {
     content_type: String,
     /// The texts before, between and after the records.
     frame: [String; 3],
-    payload: Payload,
     requests: Requests,
     /// The statuses that blame the records of a request.
     reject_statuses: Vec<u16>,
@@ -103,8 +104,7 @@ pub fn open(
         protocol,
         method: options.get(&METHOD)?.parse().expect("each choice is a method"),
         content_type: take_content_type(protocol, is_raw, options)?,
-        payload: Payload::new(is_raw, options)?,
-        requests: Requests::new(limits, frame[1].len()),
+        requests: Requests::new(limits, frame[1].len(), encoder(protocol, Payload::new(is_raw, options)?)),
         frame,
         reject_statuses: parse_statuses(statuses)?,
         firehose_headers,
@@ -201,32 +201,28 @@ fn firehose_headers(
     Ok(headers)
 }
 
-fn encode(
-    protocol: Protocol,
-    payload: &Payload,
-    batch: &Batch,
-    record: &Record,
-    out: &mut Vec<u8>,
-) -> Result<bool, RowError> {
-    let is_written = payload.write(batch, record, out)?;
-    if protocol != Protocol::Firehose {
-        return Ok(is_written);
-    }
-    if out.len() > FIREHOSE_RECORD_BYTES_MAX {
-        return Err(RowError(format!(
-            "the record has {} bytes, and the protocol of Firehose allows {FIREHOSE_RECORD_BYTES_MAX}",
-            out.len()
-        )));
-    }
-    *out = format!(r#"{{"data":"{}"}}"#, STANDARD.encode(&out)).into_bytes();
-    Ok(is_written)
+fn encoder(protocol: Protocol, payload: Payload) -> Encode {
+    Arc::new(move |batch, record, out| {
+        let is_written = payload.write(batch, record, out)?;
+        if protocol != Protocol::Firehose {
+            return Ok(is_written);
+        }
+        if out.len() > FIREHOSE_RECORD_BYTES_MAX {
+            return Err(RowError(format!(
+                "the record has {} bytes, and the protocol of Firehose allows {FIREHOSE_RECORD_BYTES_MAX}",
+                out.len()
+            )));
+        }
+        *out = format!(r#"{{"data":"{}"}}"#, STANDARD.encode(&out)).into_bytes();
+        Ok(is_written)
+    })
 }
 
 impl Http {
     async fn write_batch(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
         self.requests.resume(batch);
         let batch_id = batch_id(&batch.plan);
-        while self.advance(batch).await {
+        while self.requests.advance(batch).await {
             let records = self.requests.current().iter().map(|item| &batch.records[item.index]);
             let offsets = records
                 .flat_map(|it| [it.partition.into(), it.offset].into_iter().chain(it.part().map(i64::from)))
@@ -243,12 +239,6 @@ impl Http {
             }
         }
         Ok(self.requests.finish(batch))
-    }
-
-    async fn advance(&mut self, batch: &Batch) -> bool {
-        self.requests
-            .advance(batch, |record, out| encode(self.protocol, &self.payload, batch, record, out))
-            .await
     }
 
     async fn send(&self, id: &str, time_ms: i64) -> Result<Response<Bytes>, Failure> {
@@ -302,10 +292,6 @@ impl Destination for Http {
     }
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
-        Box::pin(async move {
-            let encode =
-                |record: &Record, out: &mut Vec<u8>| encode(self.protocol, &self.payload, batch, record, out);
-            Ok(self.requests.preview(batch, encode).await)
-        })
+        Box::pin(self.requests.preview(batch))
     }
 }

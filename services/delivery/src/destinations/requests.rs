@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
@@ -12,7 +13,7 @@ use rows::RowError;
 
 use super::payload::batch_id;
 use crate::batch::{Batch, Record, share_thread};
-use crate::destination::{Forecast, Rejection};
+use crate::destination::{Failure, Forecast, Rejection};
 use crate::options::{Choice, Number, Options, SettingError, settings};
 
 settings! { SETTINGS;
@@ -27,6 +28,9 @@ settings! { SETTINGS;
 
 /// Room for what a body contains around its records.
 const ENVELOPE_BYTES: usize = 128;
+
+/// Appends what a request contains for the record. False if the record is skipped.
+pub(super) type Encode = Arc<dyn Fn(&Batch, &Record, &mut Vec<u8>) -> Result<bool, RowError> + Send + Sync>;
 
 /// An encoded record.
 pub(super) struct Item {
@@ -83,6 +87,7 @@ impl Limits {
 pub(super) struct Requests {
     limits: Limits,
     separator_bytes: usize,
+    encode: Encode,
     progress: Progress,
     /// By partition: the offset and the row at which the delivery has stopped. The runner repeats the whole record, but
     /// its earlier rows were sent.
@@ -102,22 +107,18 @@ struct Progress {
 }
 
 impl Requests {
-    pub(super) fn new(limits: Limits, separator_bytes: usize) -> Requests {
-        Requests { limits, separator_bytes, progress: Progress::default(), stops: BTreeMap::new() }
+    pub(super) fn new(limits: Limits, separator_bytes: usize, encode: Encode) -> Requests {
+        Requests { limits, separator_bytes, encode, progress: Progress::default(), stops: BTreeMap::new() }
     }
 
     /// Encodes the records, and sends nothing.
-    pub(super) async fn preview(
-        &self,
-        batch: &Batch,
-        mut encode: impl FnMut(&Record, &mut Vec<u8>) -> Result<bool, RowError>,
-    ) -> Forecast {
-        let mut trial = Requests::new(self.limits, self.separator_bytes);
-        while trial.advance(batch, &mut encode).await {
+    pub(super) async fn preview(&self, batch: &Batch) -> Result<Forecast, Failure> {
+        let mut trial = Requests::new(self.limits, self.separator_bytes, Arc::clone(&self.encode));
+        while trial.advance(batch).await {
             trial.take();
         }
         let note = "no record was sent, so the server may reject further ones".to_owned();
-        Forecast { columns: Vec::new(), rejections: trial.progress.rejections, notes: vec![note] }
+        Ok(Forecast { columns: Vec::new(), rejections: trial.progress.rejections, notes: vec![note] })
     }
 
     /// Continues where the last attempt at this batch ended. False if it starts at the first record.
@@ -131,13 +132,8 @@ impl Requests {
         is_same
     }
 
-    /// Makes the next request the current one, unless that is unfinished. False at the end of the batch. `encode`
-    /// returns false to skip a record.
-    pub(super) async fn advance(
-        &mut self,
-        batch: &Batch,
-        mut encode: impl FnMut(&Record, &mut Vec<u8>) -> Result<bool, RowError>,
-    ) -> bool {
+    /// Makes the next request the current one, unless that is unfinished. False at the end of the batch.
+    pub(super) async fn advance(&mut self, batch: &Batch) -> bool {
         let progress = &mut self.progress;
         if !progress.queue.is_empty() {
             return true;
@@ -157,7 +153,7 @@ impl Requests {
             bytes.clear();
             let stop = self.stops.get(&record.partition).filter(|(offset, _)| *offset == record.offset);
             let was_sent = stop.is_some_and(|(_, end)| record.part().is_some_and(|row| row < *end));
-            let encoded = if was_sent { Ok(false) } else { encode(record, &mut bytes) };
+            let encoded = if was_sent { Ok(false) } else { (self.encode)(batch, record, &mut bytes) };
             match encoded.and_then(|is_sent| limits.check(&bytes).map(|()| is_sent)) {
                 Ok(false) => {}
                 Ok(true) if size + bytes.len() >= limits.bytes_max => break,

@@ -4,6 +4,7 @@
 //! use the ids of unacknowledged requests again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use serde::Deserialize;
 
 use super::endpoint::{self, Endpoint};
 use super::payload::{self, Payload, guid};
-use super::requests::{self, Limits, Requests};
+use super::requests::{self, Encode, Limits, Requests};
 use super::template::time_ms;
 use crate::batch::{Batch, Record};
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
@@ -60,9 +61,6 @@ const ACCEPTED: [u32; 3] = [0, 24, 25];
 struct Splunk {
     endpoint: Endpoint,
     host: Host,
-    payload: Payload,
-    /// The start of each event: its index, source, source type and host. Empty with `events.complete`.
-    event_start: Vec<u8>,
     requests: Requests,
     /// None if acknowledgements are not used.
     ack_timeout: Option<Duration>,
@@ -137,18 +135,20 @@ pub fn open(
     if options.get(&USES_ACKS)? {
         ack_timeout = Some(Duration::from_millis(options.get(&ACK_TIMEOUT_MS)?));
     }
+    let payload = Payload::new(options.get(&IS_RAW)?, options)?;
+    let encode: Encode =
+        Arc::new(move |batch, record, out| encode(&event_start, &payload, batch, record, out));
     Ok(Box::new(Splunk {
         endpoint,
         host: context.host.clone(),
-        payload: Payload::new(options.get(&IS_RAW)?, options)?,
-        event_start,
-        requests: Requests::new(Limits::new(RECORDS_DEFAULT, BYTES_DEFAULT, options)?, 1),
+        requests: Requests::new(Limits::new(RECORDS_DEFAULT, BYTES_DEFAULT, options)?, 1, encode),
         ack_timeout,
         has_acks: false,
         channels: Vec::new(),
     }))
 }
 
+/// `start` has the index, source, source type and host of each event. It is empty with `events.complete`.
 fn encode(
     start: &[u8],
     payload: &Payload,
@@ -256,7 +256,7 @@ impl Splunk {
         if !self.requests.resume(batch) {
             self.channels.retain(|channel| channel.unacknowledged.is_empty());
         }
-        while self.advance(batch).await {
+        while self.requests.advance(batch).await {
             self.send_events().await?;
         }
         if let Some(timeout) = self.ack_timeout {
@@ -264,12 +264,6 @@ impl Splunk {
         }
         self.channels.drain(..self.channels.len().saturating_sub(1));
         Ok(self.requests.finish(batch))
-    }
-
-    async fn advance(&mut self, batch: &Batch) -> bool {
-        let event =
-            |record: &Record, out: &mut Vec<u8>| encode(&self.event_start, &self.payload, batch, record, out);
-        self.requests.advance(batch, event).await
     }
 
     async fn send_events(&mut self) -> Result<(), Failure> {
@@ -355,11 +349,6 @@ impl Destination for Splunk {
     }
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
-        Box::pin(async move {
-            let encode = |record: &Record, out: &mut Vec<u8>| {
-                encode(&self.event_start, &self.payload, batch, record, out)
-            };
-            Ok(self.requests.preview(batch, encode).await)
-        })
+        Box::pin(self.requests.preview(batch))
     }
 }

@@ -91,7 +91,7 @@ impl Tokens {
 
     async fn request(&self) -> Result<(String, Duration), Failure> {
         let headers = [("content-type", "application/x-www-form-urlencoded"), ("accept", "application/json")];
-        let response = self.issuer.send_once(Method::POST, "", &headers, self.form.clone()).await?;
+        let response = self.issuer.send_once(&Method::POST, "", &headers, None, self.form.clone()).await?;
         let refused = |why: &str| {
             Failure::Refused(format!(
                 "{} did not issue a token ({why}): check the OAuth settings",
