@@ -303,7 +303,7 @@ impl Layout {
         let mut groups = self.group(batch, end, &mut forecast.rejections).await;
         let bytes_max = file_bytes_max(batch);
         while let Some(mut group) = groups.pop() {
-            let file = self.encode(batch, &group, bytes_max, shared).await?;
+            let file = self.format.encode(&self.payload, batch, &group.indexes, bytes_max, shared).await?;
             groups.extend(group.divide(file.records));
             if forecast.notes.is_empty() && !file.bytes.is_empty() {
                 forecast.notes.push(format!("the first object would have the prefix {:?}", group.prefix));
@@ -318,17 +318,6 @@ impl Layout {
         }
         forecast.rejections.sort_by_key(|rejection| rejection.index);
         Ok(forecast)
-    }
-
-    async fn encode(
-        &self,
-        batch: &Batch,
-        group: &Group,
-        bytes_max: usize,
-        shared: Option<&[Column]>,
-    ) -> Result<File, Interruption> {
-        let file = self.format.encode(&self.payload, batch, &group.indexes, bytes_max, shared).await?;
-        if file.lacks_columns { Err(Interruption::LacksColumns) } else { Ok(file) }
     }
 
     async fn grow(&self, shared: &mut SharedColumns, batch: &Batch) {
@@ -456,7 +445,7 @@ impl Objects {
                     continue;
                 }
                 let File { bytes, records, rejections, .. } =
-                    layout.encode(batch, &group, bytes_max, shared).await?;
+                    layout.format.encode(&layout.payload, batch, &group.indexes, bytes_max, shared).await?;
                 groups.extend(group.divide(records));
                 let key = layout.key(batch, id, &group);
                 let size = bytes.len();

@@ -89,8 +89,10 @@ impl Payload {
     }
 
     /// The records for a value that consists of several valid JSON documents, as a transform may return it.
-    pub(super) fn documents(&self, batch: &Batch, record: &Record) -> Option<Vec<Record>> {
-        let documents = json_documents(record.value.as_ref()?, PARTS_MAX).filter(|all| all.len() > 1)?;
+    /// None without an overflow column, because the record could then be stored in part.
+    pub(super) fn documents(&self, batch: &Batch, record: &Record, fitting: &Fitting) -> Option<Vec<Record>> {
+        let value = record.value.as_ref().filter(|_| fitting.overflow.is_some())?;
+        let documents = json_documents(value, PARTS_MAX).filter(|all| all.len() > 1)?;
         let parts: Vec<_> =
             documents.into_iter().map(|it| Record { value: Some(it), ..record.clone() }).collect();
         parts.iter().all(|part| self.row(batch, part).is_ok()).then_some(parts)

@@ -1,5 +1,6 @@
 //! Encodes the records of one prefix as a file.
 
+use std::fmt::Display;
 use std::io;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use rows::{
     Type,
 };
 
+use super::Interruption;
 use super::compression::{Codec, Compressor};
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
@@ -111,23 +113,24 @@ impl Format {
         indexes: &[usize],
         bytes_max: usize,
         shared: Option<&[Column]>,
-    ) -> Result<File, Failure> {
+    ) -> Result<File, Interruption> {
         let mut source = Source { payload, batch, indexes, bytes_max, file: File::default() };
         let bytes = match *self {
-            Format::Json(codec) => source.compressed(codec, "\n").await.map_err(|why| why.to_string()),
+            Format::Json(codec) => source.compressed(codec, "\n").await.map_err(unencodable)?,
             Format::Raw(codec, delimiter) => {
-                source.compressed(codec, delimiter).await.map_err(|why| why.to_string())
+                source.compressed(codec, delimiter).await.map_err(unencodable)?
             }
             Format::FixedParquet(compression, ref projection) => {
-                source.fixed_parquet(compression, projection).await.map_err(|why| why.to_string())
+                source.fixed_parquet(compression, projection).await.map_err(unencodable)?
             }
-            Format::Parquet(compression, ref fitting) => {
-                source.parquet(compression, fitting, shared).await.map_err(|why| why.to_string())
-            }
+            Format::Parquet(compression, ref fitting) => source.parquet(compression, fitting, shared).await?,
         };
-        let bytes = bytes.map_err(|why| Failure::Refused(format!("cannot encode a file: {why}")))?;
         Ok(File { bytes, ..source.file })
     }
+}
+
+fn unencodable(why: impl Display) -> Failure {
+    Failure::Refused(format!("cannot encode a file: {why}"))
 }
 
 #[derive(Default)]
@@ -139,8 +142,6 @@ pub(super) struct File {
     pub(super) rejections: Vec<Rejection>,
     /// Only for Parquet.
     pub(super) columns: Vec<Column>,
-    /// The file is empty, because the shared columns must grow first.
-    pub(super) lacks_columns: bool,
 }
 
 struct Source<'a> {
@@ -233,7 +234,7 @@ impl Source<'_> {
         compression: Compression,
         fitting: &Fitting,
         shared: Option<&[Column]>,
-    ) -> Result<Bytes, ParquetError> {
+    ) -> Result<Bytes, Interruption> {
         let columns = shared.map_or_else(Columns::default, |columns| Columns::existing(columns, Growth::Add));
         let mut writer = ParquetWriter::growing(columns, compression);
         let mut empty = Vec::new();
@@ -246,8 +247,7 @@ impl Source<'_> {
             }
         }
         if shared.is_some_and(|columns| columns != writer.columns()) {
-            self.file.lacks_columns = true;
-            return Ok(Bytes::new());
+            return Err(Interruption::LacksColumns);
         }
         if let Some(name) =
             fitting.overflow.as_ref().filter(|_| writer.columns().is_empty() && writer.rows() > 0)
@@ -262,7 +262,7 @@ impl Source<'_> {
                 .extend(empty.into_iter().map(|index| Rejection { index, reason: reason.into() }));
             return Ok(Bytes::new());
         }
-        let file = writer.finish()?;
+        let file = writer.finish().map_err(unencodable)?;
         self.file.columns = file.columns;
         Ok(file.bytes)
     }
@@ -276,12 +276,8 @@ impl Source<'_> {
     ) -> Result<bool, RowError> {
         let record = &self.batch.records[index];
         self.push_row(writer, index, record, fitting).or_else(|error| {
-            // With an overflow column each document fits, so the record is not stored in part.
-            let parts = fitting.overflow.as_ref().and_then(|_| self.payload.documents(self.batch, record));
-            parts
-                .ok_or(error)?
-                .iter()
-                .try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
+            let parts = self.payload.documents(self.batch, record, fitting).ok_or(error)?;
+            parts.iter().try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
         })
     }
 

@@ -100,13 +100,7 @@ impl SharedColumns {
             for (index, record) in batch.records.iter().enumerate() {
                 share_thread(index).await;
                 if add(&mut drafts, &mut columns, (batch, record), payload, fitting).is_err() {
-                    for part in fitting
-                        .overflow
-                        .as_ref()
-                        .and_then(|_| payload.documents(batch, record))
-                        .iter()
-                        .flatten()
-                    {
+                    for part in payload.documents(batch, record, fitting).iter().flatten() {
                         let _ = add(&mut drafts, &mut columns, (batch, part), payload, fitting);
                     }
                 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use bucket::{Bucket, Condition, StoreError};
 use bytes::Bytes;
 use host::Entropy;
+use protocol::CollectMap;
 
 use crate::destination::{self, Context, Failure};
-use crate::options::{Options, Setting, Text, settings};
+use crate::options::{Options, Text, settings};
 
 // In upper case, with underscores and without `secret.`, each name is that of a cloud's variable.
 settings! { STORE_SETTINGS;
@@ -53,13 +54,9 @@ settings! { STORE_SETTINGS;
 
 /// Takes the settings for an object store, and returns them in the form that `Context::open_bucket` needs.
 pub fn credentials(options: &mut Options) -> BTreeMap<String, String> {
-    let mut variables = BTreeMap::new();
-    for &&Setting { name, effect, default, meaning, .. } in STORE_SETTINGS {
-        let value = options.find(&Setting { name, effect, default, meaning, kind: Text });
-        let variable = name.trim_start_matches("secret.").to_uppercase().replace('.', "_");
-        variables.extend(value.expect("every text is valid").map(|value| (variable, value)));
-    }
-    variables
+    let variable = |name: &str| name.trim_start_matches("secret.").to_uppercase().replace('.', "_");
+    let taken = options.take_if(|name| STORE_SETTINGS.iter().any(|it| it.name == name));
+    taken.into_iter().map(|(name, value)| (variable(&name), value)).collect_map()
 }
 
 /// The topics of a task use one client for a URL, and so one token.
