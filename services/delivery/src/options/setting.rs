@@ -48,10 +48,15 @@ pub(crate) use settings;
 
 /// Describes the values of a setting to users.
 pub trait Form: Sync {
-    fn values(&self) -> String;
+    fn input(&self) -> Input;
 
-    fn input(&self) -> Input {
-        Input::Number(self.values())
+    fn values(&self) -> String {
+        match self.input() {
+            Input::Text => "text".to_owned(),
+            Input::Json => "JSON object of strings".to_owned(),
+            Input::Number(range) | Input::Duration(range) => range,
+            Input::Choice(words) => words.join(", "),
+        }
     }
 }
 
@@ -78,10 +83,6 @@ pub struct Pairs;
 const FLAG: Choice<bool> = Choice(&[("false", false), ("true", true)]);
 
 impl Form for Text {
-    fn values(&self) -> String {
-        "text".to_owned()
-    }
-
     fn input(&self) -> Input {
         Input::Text
     }
@@ -96,10 +97,6 @@ impl Kind for Text {
 }
 
 impl Form for Flag {
-    fn values(&self) -> String {
-        FLAG.values()
-    }
-
     fn input(&self) -> Input {
         FLAG.input()
     }
@@ -118,11 +115,11 @@ impl Kind for Flag {
 }
 
 impl Form for Number {
-    fn values(&self) -> String {
-        match self.0.end() {
+    fn input(&self) -> Input {
+        Input::Number(match self.0.end() {
             &u64::MAX => format!("{} or more", self.0.start()),
             max => format!("{} to {max}", self.0.start()),
-        }
+        })
     }
 }
 
@@ -144,12 +141,8 @@ impl Kind for Number {
 }
 
 impl Form for Seconds {
-    fn values(&self) -> String {
-        format!("{}s to {}s", self.0.start(), self.0.end())
-    }
-
     fn input(&self) -> Input {
-        Input::Duration(self.values())
+        Input::Duration(format!("{}s to {}s", self.0.start(), self.0.end()))
     }
 }
 
@@ -171,10 +164,6 @@ impl Kind for Seconds {
 }
 
 impl<T: Sync> Form for Choice<T> {
-    fn values(&self) -> String {
-        self.0.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ")
-    }
-
     fn input(&self) -> Input {
         Input::Choice(self.0.iter().map(|(word, _)| *word).collect())
     }
@@ -192,10 +181,6 @@ impl<T: Copy + Sync> Kind for Choice<T> {
 }
 
 impl Form for Pairs {
-    fn values(&self) -> String {
-        "JSON object of strings".to_owned()
-    }
-
     fn input(&self) -> Input {
         Input::Json
     }
