@@ -54,8 +54,13 @@ impl MetadataColumns {
         self.0.iter().any(|(_, source)| matches!(source, Source::Key | Source::KeyField(_)))
     }
 
-    pub(super) fn columns(&self) -> impl Iterator<Item = Column> {
-        self.0.iter().filter_map(|(name, source)| Some(Column::new(name, source.column_type()?)))
+    /// A column that exists keeps its type.
+    pub(super) fn add_to(&self, columns: &mut Vec<Column>) {
+        for (name, source) in &self.0 {
+            if columns.iter().all(|known| known.name != *name) {
+                columns.extend(source.column_type().map(|kind| Column::new(name, kind)));
+            }
+        }
     }
 
     pub(super) fn fields<'a>(

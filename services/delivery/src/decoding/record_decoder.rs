@@ -275,11 +275,7 @@ impl Decoder for RecordDecoder {
         if columns.is_empty() && self.settings.declarations.is_empty() {
             return Err(RowError("columns.fixed needs columns in schema.subject or column.types".to_owned()));
         }
-        for column in self.settings.metadata.columns() {
-            if columns.iter().all(|known| known.name != column.name) {
-                columns.push(column);
-            }
-        }
+        self.settings.metadata.add_to(&mut columns);
         Ok(self.settings.declarations.columns(&columns))
     }
 

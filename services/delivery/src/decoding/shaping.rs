@@ -83,11 +83,7 @@ impl Settings {
             columns = fields_of(columns, "after");
         }
         columns.retain(|column| !self.is_deleted_field(&column.name));
-        for column in self.metadata.columns() {
-            if columns.iter().all(|known| known.name != column.name) {
-                columns.push(column);
-            }
-        }
+        self.metadata.add_to(&mut columns);
         // The tables of a pattern must not all gain a column that is declared for one of them.
         let is_complete = schema.is_some() && self.expression.as_ref().is_none_or(|it| it.only_filters());
         let columns = if is_complete {

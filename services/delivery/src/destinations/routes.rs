@@ -2,11 +2,10 @@
 
 mod name;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use metadata::deliveries::{Selection, TO};
+use metadata::deliveries::TO;
 use protocol::Uuid;
 use rows::{Row, RowError};
 
@@ -15,7 +14,7 @@ use super::payload::derived_id;
 use crate::batch::{Batch, Plan};
 use crate::definition::Definition;
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Number, Options, SettingError, settings};
+use crate::options::{Number, SettingError, settings};
 
 settings! { SETTINGS;
     TABLES_MAX: Number = Number(0..=400), "tables.max" = "300", Output,
@@ -27,11 +26,8 @@ settings! { SETTINGS;
 pub(crate) type Fields = Vec<String>;
 
 pub struct Routes {
-    selection: Selection,
-    to: String,
-    options: Options,
-    /// The values that replace those of `options` for a topic.
-    by_topic: BTreeMap<String, Vec<(&'static str, String)>>,
+    /// Without `tables.max`.
+    definition: Definition,
     context: Context,
     names: Vec<Name>,
     fields: Vec<Field>,
@@ -43,7 +39,7 @@ impl Routes {
     /// None for one topic and one table.
     pub(super) fn new(of: &Definition, context: &Context) -> Result<Option<Routes>, SettingError> {
         let groups = of.selection.groups();
-        let mut options = of.options.clone();
+        let options = &of.options;
         let mut names = Vec::new();
         let mut fields = Vec::new();
         if of.to.starts_with("iceberg+") && !of.to.starts_with("iceberg+http") {
@@ -78,31 +74,25 @@ impl Routes {
                 "appends to tables that a field names cannot have on.reject=stop or reject.retry.time",
             ));
         }
-        let tables_max = options.get(&TABLES_MAX)? as usize;
-        Ok(Some(Routes {
-            selection: of.selection.clone(),
-            to: of.to.clone(),
-            options,
-            by_topic: of.by_topic.iter().map(|(topic, own)| (topic.clone(), own.values.clone())).collect(),
-            context: context.clone(),
-            names,
-            fields,
-            tables_max,
-        }))
+        let mut definition = of.clone();
+        let tables_max = definition.options.get(&TABLES_MAX)? as usize;
+        Ok(Some(Routes { definition, context: context.clone(), names, fields, tables_max }))
     }
 
     pub(super) fn into_destination(self) -> Result<Box<dyn Destination>, SettingError> {
-        let example = self.open(self.selection.topic().unwrap_or_default(), &[])?;
+        let example = self.open(&self.definition.topic, &[])?;
         Ok(Box::new(Routed { example, routes: Arc::new(self) }))
     }
 
     /// It does no I/O.
     pub(crate) fn open(&self, topic: &str, fields: &[String]) -> Result<Box<dyn Destination>, SettingError> {
-        let mut to = self.to.clone();
-        let mut options = self.options.clone();
-        self.by_topic.get(topic).into_iter().flatten().for_each(|(name, value)| options.set(name, value));
+        let mut to = self.definition.to.clone();
+        let mut options = self.definition.options.clone();
+        if let Some(own) = self.definition.by_topic.get(topic) {
+            own.values.iter().for_each(|(name, value)| options.set(name, value));
+        }
         for name in &self.names {
-            let text = name.render(&self.selection, topic, fields)?;
+            let text = name.render(&self.definition.selection, topic, fields)?;
             match name.setting {
                 TO => to = text,
                 setting => options.set(setting, text),
@@ -113,7 +103,8 @@ impl Routes {
 
     /// The name of a table for users. None if all topics have the same.
     pub(crate) fn label(&self, topic: &str, fields: &[String]) -> Option<String> {
-        let names = self.names.iter().filter_map(|name| name.render(&self.selection, topic, fields).ok());
+        let names =
+            self.names.iter().filter_map(|name| name.render(&self.definition.selection, topic, fields).ok());
         names.reduce(|outer, inner| format!("{outer}.{inner}"))
     }
 
@@ -135,7 +126,7 @@ impl Routes {
 
     /// Gives each topic and table its own delivery id, under which the destination stores its progress.
     pub(crate) fn plan_for(&self, plan: &Plan, fields: &[String]) -> Plan {
-        if self.selection.topic().is_some() && fields.is_empty() {
+        if !self.definition.has_pattern() && fields.is_empty() {
             return plan.clone();
         }
         let route = format!("{}/{}", plan.topic, fields.join("/"));

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
 
-use host::Host;
 use protocol::CollectMap;
 use wire::Principal;
 use wire::client::{AwsCredentialSource, IamOptions};
 
+use super::Equipment;
 use crate::allowed::{AllowError, AllowedDestinations, for_grant};
 use crate::destination::Pools;
 use crate::identity::GrantedIdentity;
@@ -30,7 +29,7 @@ const ROLE_SETTINGS: [(&str, &str); 6] = [
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Grant {
-    name: String,
+    pub(super) name: String,
     /// Empty without a role.
     role: IamOptions,
     /// The only URL prefixes that the delivery can reach.
@@ -76,16 +75,16 @@ pub(super) enum FileError {
 impl Grant {
     /// A missing file and one for other users give the same error.
     pub(super) async fn read(
-        host: &Host,
-        dir: Option<&Path>,
+        equipment: &Equipment,
         name: &str,
         owner: &Principal,
     ) -> Result<Grant, GrantError> {
         metadata::deliveries::check_name(name).map_err(|_| GrantError::Name)?;
-        let dir = dir.ok_or(GrantError::NoDirectory)?;
+        let dir = equipment.credentials_dir.as_deref().ok_or(GrantError::NoDirectory)?;
         let not_granted = || GrantError::NotGranted { name: name.to_owned(), owner: owner.clone() };
         let path = dir.join(format!("{name}.properties"));
-        let read = host
+        let read = equipment
+            .host
             .disk(dir)
             .run_slow(move |fs| {
                 let file = fs.open(&path, host::OpenMode::Read)?;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use admin::deliveries::{Counts, State};
 use futures_util::FutureExt;
 use host::Backoff;
-use metadata::deliveries::{DISMISS, PENDING, RESTORED};
+use metadata::deliveries::{DISMISS, Delivery, PENDING, RESTORED};
 use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 
 use super::Budget;
 use super::launch::{Access, Equipment, Launch, LaunchError};
-use super::messages::{Report, Role, Stored};
+use super::messages::{Report, Role};
 use crate::task::{self, Status, Step, Task, TaskError};
 
 /// How long a job that must stop may take to finish its batch.
@@ -26,7 +26,9 @@ const ERROR_BYTES_MAX: usize = 2000;
 /// What a job runs with. It restarts if that changes.
 #[derive(PartialEq)]
 pub(super) struct Assignment {
-    pub(super) stored: Stored,
+    pub(super) delivery: Delivery,
+    /// See `Task::failover`.
+    pub(super) failover: u32,
     pub(super) allowed: Vec<String>,
 }
 
@@ -56,28 +58,20 @@ impl RunningJob {
         role: Role,
         budget: Budget,
     ) -> RunningJob {
-        let status = watch::Sender::default();
+        let run_id = equipment.host.entropy().u128() as u64;
         let confirmations = watch::Sender::new(Some(0));
-        let host = &equipment.host;
-        let assignment = Arc::clone(assignment);
-        let job = RunningJob {
-            assignment: Arc::clone(&assignment),
-            run_id: host.entropy().u128() as u64,
-            status: status.subscribe(),
-            confirmations,
-        };
-        let confirmations = job.confirmations.subscribe();
         let run = Run {
             equipment: Arc::clone(equipment),
-            assignment,
+            assignment: Arc::clone(assignment),
             role,
-            status,
+            status: watch::Sender::default(),
             budget,
             gate: Arc::default(),
-            confirmations,
+            confirmations: confirmations.subscribe(),
         };
-        host.spawn_isolated("delivery", Box::pin(run.until_stopped()));
-        job
+        let status = run.status.subscribe();
+        equipment.host.spawn_isolated("delivery", Box::pin(run.until_stopped()));
+        RunningJob { assignment: Arc::clone(assignment), run_id, status, confirmations }
     }
 
     pub(super) fn confirm(&self) {
@@ -99,12 +93,12 @@ impl RunningJob {
         let Status { records, dead_letters, lost_offsets, changed_batches, calls, failed_calls, .. } =
             *status;
         // A restore creates a delivery before its topic and offsets, and a reset would discard those.
-        let is_restoring = state == State::Stopped && !self.assignment.stored.value(RESTORED).is_empty();
+        let is_restoring = state == State::Stopped && !self.assignment.delivery.value(RESTORED).is_empty();
         let advice =
             if is_restoring { "wait until a minute after the restore; only if this remains: " } else { "" };
         Report {
             run_id: self.run_id,
-            version: self.assignment.stored.version(),
+            version: self.assignment.delivery.version(),
             state,
             error: status
                 .error
@@ -160,7 +154,7 @@ impl Run {
 
     async fn repeat(&self) {
         let host = &self.equipment.host;
-        let name = &self.assignment.stored.name;
+        let name = self.assignment.delivery.name.as_str();
         let mut backoff = Backoff::new(host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
         loop {
             let result = AssertUnwindSafe(Box::pin(self.attempt())).catch_unwind().await;
@@ -186,17 +180,17 @@ impl Run {
 
     /// Returns without an error if it must start again with new credentials.
     async fn attempt(&self) -> Result<(), TaskError> {
-        let Assignment { stored, allowed } = &*self.assignment;
-        let Launch { access, task } = Launch::prepare(&self.equipment, stored, allowed)
+        let Assignment { delivery, failover, allowed } = &*self.assignment;
+        let Launch { access, task } = Launch::prepare(&self.equipment, delivery, allowed)
             .await
             .map_err(|why| TaskError::Stopped(why.to_string()))?;
         access.check_permissions().await?;
         access.create_topics().await?;
         self.status.send_modify(|status| status.error = None);
-        let version = stored.version();
+        let version = delivery.version();
         let task = Task {
             version,
-            failover: stored.failover,
+            failover: *failover,
             status: self.status.clone(),
             budget: self.budget.clone(),
             gate: Arc::clone(&self.gate),
@@ -205,11 +199,11 @@ impl Run {
         let work = async {
             match self.role {
                 Role::Task(index) => {
-                    Task { index, has_resend: !stored.value(PENDING).is_empty(), ..task }.run().await;
+                    Task { index, has_resend: !delivery.value(PENDING).is_empty(), ..task }.run().await;
                     return Err(TaskError::Fenced);
                 }
                 Role::Reset => task::reset_at(&task.kafka, &task.definition, Some(version)).await?,
-                Role::Resend if stored.value(PENDING) == DISMISS => task.dismiss().await?,
+                Role::Resend if delivery.value(PENDING) == DISMISS => task.dismiss().await?,
                 Role::Resend => task.resend().await?,
             }
             self.end_pending(&access).await
@@ -224,9 +218,10 @@ impl Run {
 
     /// The new version of the definition then ends this job.
     async fn end_pending(&self, access: &Access) -> Result<(), TaskError> {
-        let stored = &self.assignment.stored;
+        let delivery = &self.assignment.delivery;
         let changes = [(PENDING.to_owned(), None)].into();
-        let result = admin::deliveries::store(&access.owner, &stored.name, stored.version(), &changes).await;
+        let result =
+            admin::deliveries::store(&access.owner, &delivery.name, delivery.version(), &changes).await;
         // It also fails if a user has just changed the definition, which is no error to report.
         self.equipment.host.clock().sleep(ACCESS_CHECK_INTERVAL / 2).await;
         result?;

@@ -9,12 +9,13 @@ use admin::Client;
 use admin::deliveries::Trial;
 use bucket::Bucket;
 use host::Host;
-use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORED, STATE};
+use metadata::deliveries::{Delivery, OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORED, STATE};
+use protocol::CollectMap;
 use wire::Principal;
 use wire::client::AwsCredentialSource;
 
 use super::grant::{Grant, GrantError};
-use super::messages::{Audit, Check, Needs, Stored};
+use super::messages::{Audit, Check, Needs};
 use super::refusal::refused_resource;
 use super::schema_sources;
 use crate::allowed::{AllowError, AllowedDestinations, for_user};
@@ -94,8 +95,7 @@ pub(super) struct Access {
     pub(super) owner: Client,
     principal: Principal,
     needs: Needs,
-    /// With its name.
-    grant: Option<(String, Grant)>,
+    grant: Option<Grant>,
     /// It is paused after a restore, which may still have to create its dead-letter topic.
     is_restored: bool,
     equipment: Arc<Equipment>,
@@ -104,13 +104,13 @@ pub(super) struct Access {
 impl Launch {
     pub(super) async fn prepare(
         equipment: &Arc<Equipment>,
-        stored: &Stored,
+        delivery: &Delivery,
         allowed: &[String],
     ) -> Result<Launch, LaunchError> {
-        let owner = Principal::parse(stored.value(OWNER)).zip(stored.value(OWNER_ADDRESS).parse().ok());
+        let owner = Principal::parse(delivery.value(OWNER)).zip(delivery.value(OWNER_ADDRESS).parse().ok());
         let (principal, address) = owner.ok_or(LaunchError::NoOwner)?;
         let owner = (equipment.connect)(principal.clone(), address)?;
-        let result = Box::pin(Launch::open(equipment, stored, allowed, principal, owner.clone())).await;
+        let result = Box::pin(Launch::open(equipment, delivery, allowed, principal, owner.clone())).await;
         let refused = result.as_ref().err().and_then(refused_resource);
         if let Some(resource) = refused {
             // The dispatcher of an earlier release does not know the call.
@@ -121,28 +121,26 @@ impl Launch {
 
     async fn open(
         equipment: &Arc<Equipment>,
-        stored: &Stored,
+        delivery: &Delivery,
         allowed: &[String],
         principal: Principal,
         owner: Client,
     ) -> Result<Launch, LaunchError> {
-        let mut settings = stored.settings.clone();
-        settings.retain(|name, _| !STATE.contains(&name.as_str()));
-        let mut definition = Definition::parse(&stored.name, &settings)?;
+        let settings = delivery.values.iter().filter(|(name, _)| !STATE.contains(&name.as_str()));
+        let settings = settings.map(|(name, value)| (name.to_string(), value.to_string())).collect_map();
+        let mut definition = Definition::parse(&delivery.name, &settings)?;
         let allowed = for_user(allowed, &principal);
         let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
         let (allowed, grant) = match definition.options.find(&CREDENTIALS)? {
             None => (AllowedDestinations::parse(&allowed)?, None),
             Some(name) => {
-                let grant =
-                    Grant::read(&equipment.host, equipment.credentials_dir.as_deref(), &name, &principal)
-                        .await?;
+                let grant = Grant::read(equipment, &name, &principal).await?;
                 definition.options.replace(&grant.settings)?;
-                (grant.allowed(&allowed)?, Some((name, grant)))
+                (grant.allowed(&allowed)?, Some(grant))
             }
         };
         let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
-        let context = context(equipment, &stored.name, allowed, grant.as_ref().map(|(_, grant)| grant));
+        let context = context(equipment, &delivery.name, allowed, grant.as_ref());
         let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {
             match function::is_url(&definition.to) {
                 true => Ok((transform, function::open(&definition, &context, &owner, &schemas)?)),
@@ -150,19 +148,19 @@ impl Launch {
             }
         });
         let (transform, destination) = opened.map_err(|why| match &grant {
-            Some((name, _)) => LaunchError::GrantedSetting { name: name.clone(), why },
+            Some(grant) => LaunchError::GrantedSetting { name: grant.name.clone(), why },
             None => why.into(),
         })?;
         let needs = Needs {
-            name: stored.name.clone(),
+            name: delivery.name.to_string(),
             topic: definition.topic.clone(),
             dead_letter_topic: definition.dead_letter_topic.clone(),
             has_transform: transform.is_some(),
             tasks: definition.tasks,
-            pending: stored.value(PENDING).to_owned(),
+            pending: delivery.value(PENDING).to_owned(),
         };
         let is_restored =
-            definition.is_paused && needs.pending.is_empty() && !stored.value(RESTORED).is_empty();
+            definition.is_paused && needs.pending.is_empty() && !delivery.value(RESTORED).is_empty();
         let task = Task {
             transform,
             schemas: Some(schemas),
@@ -228,11 +226,8 @@ impl Access {
 
     /// Whether the file of the granted credentials still has the same content.
     pub(super) async fn has_same_grant(&self) -> bool {
-        let Some((name, grant)) = &self.grant else { return true };
-        let Equipment { host, credentials_dir, .. } = &*self.equipment;
-        Grant::read(host, credentials_dir.as_deref(), name, &self.principal)
-            .await
-            .is_ok_and(|now| now == *grant)
+        let Some(grant) = &self.grant else { return true };
+        Grant::read(&self.equipment, &grant.name, &self.principal).await.is_ok_and(|now| now == *grant)
     }
 
     pub(super) async fn create_topics(&self) -> Result<(), TaskError> {

@@ -11,7 +11,7 @@ use admin::deliveries::{
     Trial, Try, is_default,
 };
 use metadata::configs::Values;
-use metadata::deliveries::{DISMISS, Delivery, PENDING, RESEND, RESET, VERSION};
+use metadata::deliveries::{DISMISS, Delivery, PENDING, RESEND, RESET};
 use protocol::Str;
 use serde::{Deserialize, Serialize};
 
@@ -111,19 +111,10 @@ impl Stored {
         Stored { name: name.to_owned(), settings, failover: 0 }
     }
 
-    /// Empty if it is not set.
-    pub(super) fn value(&self, name: &str) -> &str {
-        self.settings.get(name).map_or("", String::as_str)
-    }
-
     pub(super) fn delivery(&self) -> Delivery {
         let values =
             self.settings.iter().map(|(name, value)| (Str::from(name.as_str()), Str::from(value.as_str())));
         Delivery { name: Str::from(self.name.as_str()), values: Arc::new(values.collect()) }
-    }
-
-    pub(super) fn version(&self) -> u64 {
-        self.value(VERSION).parse().unwrap_or(0)
     }
 }
 

@@ -135,13 +135,14 @@ impl Worker {
         self.remove_ended();
         let mut wanted = BTreeMap::new();
         for (stored, roles) in deliveries {
-            let (delivery, assignment) =
-                (stored.name.clone(), Arc::new(Assignment { stored, allowed: allowed.clone() }));
-            wanted.extend(
-                roles
-                    .into_iter()
-                    .map(|role| (Job { delivery: delivery.clone(), role }, Arc::clone(&assignment))),
-            );
+            let assignment = Arc::new(Assignment {
+                delivery: stored.delivery(),
+                failover: stored.failover,
+                allowed: allowed.clone(),
+            });
+            for role in roles {
+                wanted.insert(Job { delivery: stored.name.clone(), role }, Arc::clone(&assignment));
+            }
         }
         for (job, running) in &self.jobs {
             match wanted.remove(job).is_some_and(|assignment| assignment == running.assignment) {
@@ -151,8 +152,8 @@ impl Worker {
         }
         for (job, assignment) in wanted {
             tracing::info!(delivery = job.delivery, task = job.role.name(), "starting a task of a delivery");
-            let delivery = assignment.stored.delivery();
-            let budget = self.memory.budget(delivery.value(OWNER), reserve_bytes(&delivery, job.role));
+            let delivery = &assignment.delivery;
+            let budget = self.memory.budget(delivery.value(OWNER), reserve_bytes(delivery, job.role));
             let running = RunningJob::start(&self.equipment()?, &assignment, job.role, budget);
             self.jobs.insert(job, running);
         }
@@ -178,7 +179,7 @@ impl Worker {
         let (client, host) =
             (self.context.client.with_timeout(self.context.client.timeout), equipment.host.clone());
         let trial = async move {
-            Box::pin(Launch::prepare(&equipment, &stored, &allowed).await?.try_out(rows)).await
+            Box::pin(Launch::prepare(&equipment, &stored.delivery(), &allowed).await?.try_out(rows)).await
         };
         let trial = host.spawn_isolated("delivery trial", Box::pin(trial));
         self.context.client.host.spawn_isolated("delivery trial result", async move {
