@@ -28,13 +28,15 @@ pub struct Options {
     values: BTreeMap<String, String>,
     /// The names that need not be taken.
     optional: BTreeSet<String>,
+    /// The names whose values have an invented part, because their topic or field is not known yet.
+    examples: BTreeSet<&'static str>,
 }
 
 impl Options {
     pub fn new<K: Into<String>, V: Into<String>>(values: impl IntoIterator<Item = (K, V)>) -> Options {
         Options {
             values: values.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
-            optional: BTreeSet::new(),
+            ..Options::default()
         }
     }
 
@@ -101,6 +103,15 @@ impl Options {
 
     pub fn set(&mut self, name: &str, text: impl Into<String>) {
         self.values.insert(name.to_owned(), text.into());
+    }
+
+    pub(crate) fn mark_as_example(&mut self, name: &'static str) {
+        self.examples.insert(name);
+    }
+
+    /// The test of a destination must not expect that such a name exists.
+    pub(crate) fn is_example(&self, name: &str) -> bool {
+        self.examples.contains(name)
     }
 
     /// False for a delivery that must behave as in release 0.2.

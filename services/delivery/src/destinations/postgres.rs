@@ -61,6 +61,9 @@ pub fn open(
     let pool_key = format!("{url} {:?}", options.peek(&settings::USER)?);
     let server = Server::new(url, options, context)?;
     let product = server.product;
+    let has_example_schema = options.is_example(settings::SCHEMA.name)
+        || options.is_example(settings::TABLE.name)
+            && options.peek(&settings::TABLE)?.is_some_and(|it| it.contains('.'));
     let [schema, table] = settings::table_name(options)?;
     let named = |table: String| -> Result<TableName, SettingError> {
         let name = TableName::new(product, &schema, &table)?;
@@ -93,6 +96,7 @@ pub fn open(
         progress: Progress::new(product, progress, &context.name),
         pool: context.pools.share(&pool_key, Pool::new(server)),
         host: context.host.clone(),
+        has_example_schema,
         has_own_tables: false,
         lock_wait: LOCK_WAIT_MIN,
     }))
@@ -105,6 +109,8 @@ struct Postgres {
     progress: Progress,
     positions: Option<Positions>,
     staging: Option<Staging>,
+    /// The schema may come from a topic or a field that is not known yet, so the test cannot check tables.
+    has_example_schema: bool,
     /// The last write has found the tables for the progress and the positions.
     has_own_tables: bool,
     lock_wait: Duration,
@@ -120,19 +126,9 @@ impl Destination for Postgres {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let lease = self.pool.lease().await?;
-            let connection = &lease.connection;
-            let Catalog { table, rules, .. } = &self.catalog;
-            let privileges =
-                if rules.changes.mode() == Mode::Append { &["INSERT"][..] } else { ALL_PRIVILEGES };
-            if rules.has_new_defaults {
-                table.check_case(connection).await?;
+            if !self.has_example_schema {
+                self.test_tables(&lease.connection).await?;
             }
-            table.check_privileges(connection, privileges).await?;
-            self.progress.table.check_privileges(connection, &["SELECT", "INSERT", "DELETE"]).await?;
-            if let Some(positions) = &self.positions {
-                positions.table.check_privileges(connection, ALL_PRIVILEGES).await?;
-            }
-            self.catalog.describe(connection).await?;
             lease.release();
             match &self.staging {
                 Some(staging) => staging.test().await,
@@ -213,6 +209,20 @@ impl Destination for Postgres {
 }
 
 impl Postgres {
+    async fn test_tables(&self, connection: &Connection) -> Result<(), Failure> {
+        let Catalog { table, rules, .. } = &self.catalog;
+        let privileges = if rules.changes.mode() == Mode::Append { &["INSERT"][..] } else { ALL_PRIVILEGES };
+        if rules.has_new_defaults {
+            table.check_case(connection).await?;
+        }
+        table.check_privileges(connection, privileges).await?;
+        self.progress.table.check_privileges(connection, &["SELECT", "INSERT", "DELETE"]).await?;
+        if let Some(positions) = &self.positions {
+            positions.table.check_privileges(connection, ALL_PRIVILEGES).await?;
+        }
+        self.catalog.describe(connection).await.map(drop)
+    }
+
     /// A `lock_wait` needs a permit of `Pool::waiters`.
     async fn attempt(&mut self, batch: &Batch, lock_wait: Option<Duration>) -> Result<Attempt, Failure> {
         let mut lease = self.pool.lease().await?;

@@ -93,6 +93,9 @@ impl Routes {
         }
         for name in &self.names {
             let text = name.render(&self.definition.selection, topic, fields)?;
+            if topic.is_empty() || name.has_fields() && fields.is_empty() {
+                options.mark_as_example(name.setting);
+            }
             match name.setting {
                 TO => to = text,
                 setting => options.set(setting, text),

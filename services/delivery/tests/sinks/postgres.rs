@@ -113,6 +113,32 @@ async fn a_query_returns_each_value_or_the_delivery_names_its_field() {
     }
 }
 
+#[tokio::test]
+async fn a_schema_that_is_not_known_yet_does_not_fail_the_test() {
+    let Some(server) = Server::start() else { return };
+    let url = format!("postgres://127.0.0.1:{}/postgres", server.port);
+    let test = async |own: &[(&str, &str)]| {
+        let base = [
+            NEW,
+            ("topic.pattern", r"db\.(.*)"),
+            ("to", &url),
+            ("user", "weir"),
+            ("secret.password", PASSWORD),
+            ("table", "t"),
+        ];
+        let settings = base.iter().chain(own).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let definition = delivery::definition::Definition::parse("d", &settings.collect()).unwrap();
+        delivery::destinations::open(&definition, &support::context(&[&url])).unwrap().test().await
+    };
+    for name in [("schema", "!{topic:1}"), ("schema", "!{field:s}"), ("table", "!{topic:1|dots}")] {
+        assert_eq!(test(&[name]).await, Ok(()), "{name:?}");
+        let wrong = test(&[name, ("secret.password", "hunter2")]).await;
+        assert!(wrong.unwrap_err().to_string().contains("28P01"), "{name:?}");
+    }
+    let misspelled = test(&[("schema", "absent"), ("table", "!{topic:1}")]).await;
+    assert!(misspelled.unwrap_err().to_string().contains("absent"));
+}
+
 /// One server for all parts, because its start takes longer than they do.
 #[tokio::test]
 async fn a_real_server_stores_each_record_exactly_once() {
