@@ -337,7 +337,9 @@ impl Spelling {
         let mut result = text(pieces.next().unwrap_or_default());
         for piece in pieces {
             let (variable, after) = piece.split_once('}').unwrap_or((piece, ""));
-            let is_modified = variable.starts_with("topic:") || variable == "topic" && !self.is_path;
+            let is_modified = variable.starts_with("topic:")
+                || variable.starts_with("field:source.")
+                || variable == "topic" && !self.is_path;
             result += &format!(
                 "!{{{variable}{}}}{}",
                 if is_modified { modifiers.as_str() } else { "" },

@@ -110,6 +110,20 @@ async fn jdbc_sinks_keep_their_tables_keys_and_policy() {
 }
 
 #[tokio::test]
+async fn the_source_of_an_envelope_names_the_table_of_debeziums_sink() {
+    for (more, expected) in [
+        ("${source.table}", "schema=; table=!{field:source.table|lower}; mode=debezium"),
+        ("Raw.${topic}_${source.table}", "schema=raw; table=t_!{field:source.table|lower}"),
+        (
+            "${source.db}.${source.schema}.${source.table}; quote.identifiers=true",
+            "schema=!{field:source.schema}; table=!{field:source.table}",
+        ),
+    ] {
+        check(DEBEZIUM, &format!("collection.name.format={more}"), expected);
+    }
+}
+
+#[tokio::test]
 async fn lakes_keep_their_paths_and_partitions() {
     check(
         S3,
@@ -309,7 +323,17 @@ fn a_setting_that_would_change_the_data_is_unresolved() {
             "transforms.a",
         ),
         (DEBEZIUM, "transforms=a; a.type=MaskField$Key", "transforms.a"),
-        (DEBEZIUM, "collection.name.format=${source.table}", "table"),
+        (
+            DEBEZIUM,
+            "collection.name.format=${source.table}; insert.mode=insert; primary.key.mode=none",
+            "table",
+        ),
+        (
+            DEBEZIUM,
+            "collection.name.format=${source.table}; transforms=a; a.type=ExtractNewRecordState",
+            "table",
+        ),
+        (JDBC, "table.name.format=${source.table}", "table"),
         (ICEBERG, "iceberg.catalog.type=hive", "iceberg.catalog.type"),
         (CLICKHOUSE, "topics=a,b; topic2TableMap=a=x,b=y", "topics"),
         (HTTP, "http.api.url=http://h/${key}", "to"),

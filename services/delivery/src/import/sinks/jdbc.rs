@@ -30,7 +30,7 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
         flow.topics.substitute("-", "_");
     }
     flow.topics.map(work, "topics.to.tables.mapping", ':');
-    translate_table(work, flow, Spelling { keeps_dots, is_lower, is_path: false });
+    translate_table(work, flow, Spelling { keeps_dots, is_lower, is_path: false }, false);
     if !work.flag("auto.create") {
         work.differs("auto.create", "a delivery creates a missing table");
     }
@@ -48,7 +48,6 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
 pub(super) fn translate_debezium(work: &mut Translation, flow: &mut Flow) {
     translate_connection(work);
     let is_lower = !work.flag("quote.identifiers");
-    translate_table(work, flow, Spelling { keeps_dots: false, is_lower, is_path: false });
     if !work.choice("schema.evolution", &[("none", false), ("validate-only", false), ("basic", true)]) {
         work.set("schema.evolution", "none");
     }
@@ -72,7 +71,9 @@ pub(super) fn translate_debezium(work: &mut Translation, flow: &mut Flow) {
     });
     fields::exclude(flow, &excluded);
     translate_changes(work, flow, "primary.key", included);
-    if expects_envelopes && work.is_set("mode") {
+    let keeps_envelopes = expects_envelopes && work.is_set("mode");
+    translate_table(work, flow, Spelling { keeps_dots: false, is_lower, is_path: false }, keeps_envelopes);
+    if keeps_envelopes {
         work.differs(
             "connector.class",
             "if the source has already flattened the events, change mode to upsert",
@@ -152,15 +153,28 @@ fn translate_parameter(work: &mut Translation, name: &str, value: &str) {
     }
 }
 
-fn translate_table(work: &mut Translation, flow: &mut Flow, spelling: Spelling) {
+fn translate_table(work: &mut Translation, flow: &mut Flow, spelling: Spelling, keeps_envelopes: bool) {
     let setting = work.spelling(&["collection.name.format", "table.name.format"]);
-    let format = work.take(setting).unwrap_or_else(|| "${topic}".to_owned());
+    let mut format = work.take(setting).unwrap_or_else(|| "${topic}".to_owned());
+    if keeps_envelopes && format.contains("${source.") {
+        format = format.replace("${source.", "!{field:source.");
+        work.differs(
+            setting,
+            "a name from an event may have only letters, digits, _ and -, and its dots become _; see tables.max",
+        );
+    }
     let name = flow.topics.template(work, &format, spelling).replace('"', "");
     if name.contains("|dots") {
         flow.topics.report_dots(work);
     }
+    // The search runs from the end. A dot within an expression belongs to the path of a field.
+    let mut is_in_expression = false;
+    let is_separator = |c: char| {
+        is_in_expression = c == '}' || is_in_expression && c != '{';
+        c == '.' && !is_in_expression
+    };
     // A third part names the database.
-    let mut parts = name.rsplitn(if name.contains("${") { 1 } else { 3 }, '.');
+    let mut parts = name.rsplitn(if name.contains("${") { 1 } else { 3 }, is_separator);
     work.set("table", parts.next().unwrap_or_default());
     work.set("schema", parts.next().unwrap_or_default());
     if spelling.is_lower {

@@ -162,6 +162,33 @@ async fn a_stopped_change_can_move_to_a_table_that_has_later_ones() {
 }
 
 #[tokio::test]
+async fn the_source_of_an_envelope_selects_the_table_also_for_a_delete() {
+    let mut node = Node::start(1, &[]).await;
+    let (lake, to) = lake_for(&mut node);
+    let to = to.replace("field:t", "field:source.table");
+    let settings = [
+        ("to", to.as_str()),
+        ("prefix", ""),
+        ("defaults", "0.3"),
+        ("mode", "debezium"),
+        ("key.fields", "id"),
+    ];
+    let event = |op: &str, table: &str, id: i32| {
+        let row = if op == "d" { "before" } else { "after" };
+        serde_json::json!({ "op": op, row: { "id": id }, "source": { "table": table } }).to_string()
+    };
+    // The payload null is a tombstone in Connect's JSON.
+    let tombstone = r#"{"schema":null,"payload":null}"#.to_owned();
+    let events = [event("c", "A", 1), event("c", "A", 2), event("c", "b", 1)];
+    node.append("t", &events).await;
+    let mut running = Running::start(node.task(&settings));
+    running.until(|status| status.records == 3).await;
+    node.append("t", &[event("d", "A", 1), tombstone]).await;
+    let status = running.until(|status| status.records == 5).await;
+    assert_eq!((status.dead_letters, tables(&lake)), (0, "a=1 b=1".to_owned()));
+}
+
+#[tokio::test]
 async fn a_field_names_only_safe_tables_and_only_a_limited_number_also_after_a_restart() {
     let mut node = Node::start(1, &[]).await;
     let (lake, to) = lake_for(&mut node);
