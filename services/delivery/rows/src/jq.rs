@@ -96,11 +96,7 @@ impl Expression {
     fn outputs<'a>(&'a self, input: Value<'a>, time_ms: i64) -> Result<Vec<Value<'a>>, RowError> {
         let size = Size::of(&input)?;
         let mut outputs = Vec::new();
-        let mut machine = Machine::for_input(size, self.keeps_fractions);
-        machine.follows_placeholders = self.follows_placeholders;
-        machine.prints_like_1_6 = self.prints_like_1_6;
-        machine.time_ms = time_ms;
-        let outcome = machine.run(&self.root, &input, &mut outputs);
+        let outcome = Machine::new(self, size, time_ms).run(&self.root, &input, &mut outputs);
         if outputs.len() > OUTPUTS_MAX {
             return Err(RowError(format!(
                 "the jq expression makes more than {OUTPUTS_MAX} rows of one record"

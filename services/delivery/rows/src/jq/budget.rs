@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use super::Expression;
 use super::formats::shorten_numbers;
 use super::operators::{Class, class, is_whole};
 use crate::Value;
@@ -26,6 +27,10 @@ pub(super) type Outcome<T = ()> = Result<T, Stop>;
 
 pub(super) fn error<T>(reason: impl Into<String>) -> Outcome<T> {
     Err(Stop::Error(reason.into()))
+}
+
+pub(super) fn or_error<T>(found: Option<T>, reason: &str) -> Outcome<T> {
+    found.map_or_else(|| error(reason), Ok)
 }
 
 pub(super) const TOO_DEEP: Stop = Stop::Limit("a value has more than 64 levels");
@@ -88,24 +93,16 @@ impl Size {
 
 pub(super) struct Machine<'a> {
     budget: usize,
-    pub(super) follows_placeholders: bool,
+    pub(super) expression: &'a Expression,
     pub(super) variables: Vec<(&'a str, Rc<Value<'a>>)>,
-    pub(super) keeps_fractions: bool,
-    pub(super) prints_like_1_6: bool,
     /// The value of `now`.
     pub(super) time_ms: i64,
 }
 
 impl<'a> Machine<'a> {
-    pub(super) fn for_input(size: Size, keeps_fractions: bool) -> Machine<'a> {
-        Machine {
-            budget: (BUDGET_MIN + BUDGET_PER_INPUT * size.cost()).min(BUDGET_MAX),
-            variables: Vec::new(),
-            follows_placeholders: false,
-            prints_like_1_6: false,
-            time_ms: 0,
-            keeps_fractions,
-        }
+    pub(super) fn new(expression: &'a Expression, input: Size, time_ms: i64) -> Machine<'a> {
+        let budget = (BUDGET_MIN + BUDGET_PER_INPUT * input.cost()).min(BUDGET_MAX);
+        Machine { budget, expression, variables: Vec::new(), time_ms }
     }
 
     pub(super) fn pay(&mut self, cost: usize) -> Outcome {
@@ -143,8 +140,10 @@ impl<'a> Machine<'a> {
         self.pay_for(value)?;
         let text = match value {
             // As in jq, a whole result has no fraction in a string.
-            Value::Double(double) if self.keeps_fractions && is_whole(*double) => double.to_string().into(),
-            _ if self.prints_like_1_6 && class(value) != Class::String => {
+            Value::Double(double) if self.expression.keeps_fractions && is_whole(*double) => {
+                double.to_string().into()
+            }
+            _ if self.expression.prints_like_1_6 && class(value) != Class::String => {
                 let mut short = value.clone();
                 shorten_numbers(&mut short);
                 Cow::Owned(short.to_json())

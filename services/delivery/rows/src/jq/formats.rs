@@ -1,6 +1,6 @@
 //! Values as parts of URLs, HTML and tables, and strings as code points.
 
-use super::budget::{Machine, Outcome, STEP, error};
+use super::budget::{Machine, Outcome, STEP, error, or_error};
 use super::functions::{Function, list, string};
 use super::operators::{Class, class, integer};
 use crate::Value;
@@ -26,10 +26,7 @@ pub(super) fn find(name: &str) -> Option<Function> {
         "implode" => |machine, input, _| {
             machine.pay_for(input)?;
             let characters = list(input)?.iter().map(|it| char::from_u32(u32::try_from(integer(it)?).ok()?));
-            match characters.collect::<Option<String>>() {
-                Some(text) => Ok(string(text)),
-                None => error("an item is not a code point"),
-            }
+            or_error(characters.collect::<Option<String>>().map(string), "an item is not a code point")
         },
         _ => return None,
     })
@@ -63,7 +60,7 @@ impl Machine<'_> {
     fn percent_encoded(&mut self, input: &Value) -> Outcome<String> {
         let text = self.text(input)?;
         self.pay(3 * text.len())?;
-        let unreserved = if self.prints_like_1_6 { "-_.~!*'()" } else { "-_.~" };
+        let unreserved = if self.expression.prints_like_1_6 { "-_.~!*'()" } else { "-_.~" };
         let mut encoded = String::new();
         for byte in text.bytes() {
             if byte.is_ascii_alphanumeric() || unreserved.as_bytes().contains(&byte) {

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use jaq_core::ops::Math;
 
-use super::budget::{Machine, Outcome, STEP, error};
+use super::budget::{Machine, Outcome, STEP, error, or_error};
 use super::formats;
 use super::operators::{Class, class, double, from_double};
 use crate::number::parse_number;
@@ -27,7 +27,7 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
     Some(match (name, arguments) {
         ("tostring", 0) => |machine, input, _| machine.text(input).map(string),
         ("tojson", 0) => |machine, input, _| {
-            if machine.prints_like_1_6 && class(input) != Class::String {
+            if machine.expression.prints_like_1_6 && class(input) != Class::String {
                 return machine.text(input).map(string);
             }
             let text = machine.pay_for(input).map(|()| input.to_json())?;
@@ -36,7 +36,7 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
         ("fromjson", 0) => |machine, input, _| machine.parse(input),
         ("tonumber", 0) => |machine, input, _| match class(input) {
             Class::Number => machine.copy(input),
-            _ => parse_number(&machine.string(input)?).map_or_else(|| error("a string is not a number"), Ok),
+            _ => or_error(parse_number(&machine.string(input)?), "a string is not a number"),
         },
         ("utf8bytelength", 0) => |machine, input, _| Ok(Value::Long(machine.string(input)?.len() as i64)),
         ("ascii_downcase", 0) => |machine, input, _| Ok(string(machine.string(input)?.to_ascii_lowercase())),
@@ -58,11 +58,9 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
         ("join", 1) => |machine, input, with| machine.join(input, with[0]),
         ("@base64", 0) => |machine, input, _| Ok(string(STANDARD.encode(&*machine.text(input)?))),
         ("@base64d", 0) => |machine, input, _| {
-            let text = STANDARD_NO_PAD
-                .decode(machine.string(input)?.trim_end_matches('='))
-                .ok()
-                .and_then(|bytes| String::from_utf8(bytes).ok());
-            text.map_or_else(|| error("a string is not the base64 of UTF-8 text"), |text| Ok(string(text)))
+            let bytes = STANDARD_NO_PAD.decode(machine.string(input)?.trim_end_matches('=')).ok();
+            let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+            or_error(text.map(string), "a string is not the base64 of UTF-8 text")
         },
         ("now", 0) => |machine, _, _| Ok(Value::Decimal { unscaled: machine.time_ms.into(), scale: 3 }),
         ("gmtime", 0) => |machine, input, _| machine.time_parts(input),
@@ -294,13 +292,7 @@ impl<'a> Machine<'a> {
                 let part = list(part).unwrap_or(std::slice::from_ref(part));
                 for (at, window) in items.windows(part.len().max(1)).enumerate() {
                     self.pay(STEP)?;
-                    let mut is_equal = !part.is_empty();
-                    for (item, wanted) in window.iter().zip(part) {
-                        if self.compare(item, wanted)?.is_ne() {
-                            is_equal = false;
-                            break;
-                        }
-                    }
+                    let is_equal = !part.is_empty() && self.compare_each(window.iter().zip(part))?.is_eq();
                     found.extend(is_equal.then_some(Value::Long(at as i64)));
                 }
             }

@@ -224,7 +224,7 @@ impl<'a> Machine<'a> {
         let classes = (class(&left), class(right));
         Ok(match (math, left, right, classes) {
             (_, left, _, (Class::Number, Class::Number)) => {
-                calculate(math, &left, right, self.keeps_fractions)?
+                calculate(math, &left, right, self.expression.keeps_fractions)?
             }
             (Math::Add, Value::Null, ..) => right.clone(),
             (Math::Add, left, Value::Null, _) => left,
@@ -319,7 +319,7 @@ impl<'a> Machine<'a> {
         })
     }
 
-    fn compare_each<'v>(
+    pub(super) fn compare_each<'v>(
         &mut self,
         pairs: impl Iterator<Item = (&'v Value<'a>, &'v Value<'a>)>,
     ) -> Outcome<Ordering>

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::budget::{Machine, Outcome, STEP, TOO_DEEP, error};
+use super::budget::{Machine, Outcome, STEP, TOO_DEEP, error, or_error};
 use super::compiler::Node;
 use super::evaluator::caught;
 use super::operators::integer;
@@ -90,9 +90,7 @@ impl<'a> Machine<'a> {
         map_to_object(target);
         match (target, integer(key)) {
             (Value::List(items), Some(index)) => {
-                let Some(at) = position(index, items.len()) else {
-                    return error("a negative index is out of range");
-                };
+                let at = or_error(position(index, items.len()), "a negative index is out of range")?;
                 self.pay(at.saturating_sub(items.len()).saturating_mul(STEP))?;
                 items.resize(items.len().max(at + 1), Value::Null);
                 Ok(&mut items[at])

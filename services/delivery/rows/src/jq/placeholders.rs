@@ -32,7 +32,7 @@ fn compares_with_constant(operation: Operation, nodes: &[Node]) -> bool {
 
 impl Machine<'_> {
     pub(super) fn is_placeholder(&self, value: &Value<'_>) -> bool {
-        self.follows_placeholders && value.as_str() == Some(ConnectType::PLACEHOLDER)
+        self.expression.follows_placeholders && value.as_str() == Some(ConnectType::PLACEHOLDER)
     }
 
     /// Whether the input is a placeholder, and the node can read nothing else.
@@ -53,7 +53,7 @@ impl Machine<'_> {
         input: &Value<'_>,
         arguments: &[&Value<'_>],
     ) -> Outcome<bool> {
-        if !self.follows_placeholders
+        if !self.expression.follows_placeholders
             || matches!(operation, Operation::Object)
             || compares_with_constant(operation, nodes)
         {

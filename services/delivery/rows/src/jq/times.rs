@@ -5,7 +5,8 @@ use jiff::fmt::strtime::{self, BrokenDownTime, Config, PosixCustom};
 use jiff::tz::Offset;
 use schemas::temporal::{self, EPOCH, NANOS_PER_SECOND};
 
-use super::budget::{Machine, Outcome, STEP, error};
+use super::budget::{Machine, Outcome, STEP, or_error};
+use super::functions::string;
 use crate::Value;
 use crate::fit::parse_timestamp;
 
@@ -92,8 +93,7 @@ impl<'a> Machine<'a> {
                     .map(|nanos| nanos.div_euclid(1_000_000) as i64)
             }
         };
-        millis
-            .map_or_else(|| error("a string is not a date, a time or a timestamp"), |it| Ok(Value::Long(it)))
+        or_error(millis.map(Value::Long), "a string is not a date, a time or a timestamp")
     }
 
     /// The seconds since 1970.
@@ -105,7 +105,7 @@ impl<'a> Machine<'a> {
                 (parse_with(&self.string(format)?, &text), "a string is not a time in this format")
             }
         };
-        nanos.map_or_else(|| error(reason), |nanos| Ok(seconds(nanos)))
+        or_error(nanos.map(seconds), reason)
     }
 
     /// Seconds since 1970, a timestamp or its parts, in RFC 3339 and UTC.
@@ -118,12 +118,12 @@ impl<'a> Machine<'a> {
             (_, None) => input.rounded_unscaled(9),
         };
         let time = nanos.and_then(temporal::format_timestamp);
-        time.map_or_else(|| error("expected a timestamp, or the seconds of one, in the years 1 to 9999"), Ok)
+        or_error(time, "expected a timestamp, or the seconds of one, in the years 1 to 9999")
     }
 
     pub(super) fn format_rfc3339(&mut self, input: &Value) -> Outcome<Value<'a>> {
-        if self.keeps_fractions {
-            return self.timestamp(input).map(|time| Value::String(time.into()));
+        if self.expression.keeps_fractions {
+            return self.timestamp(input).map(string);
         }
         self.format_time(input, &Value::String("%FT%TZ".into()))
     }
@@ -145,7 +145,7 @@ impl<'a> Machine<'a> {
     pub(super) fn parse_time_parts(&mut self, input: &Value, format: &Value) -> Outcome<Value<'a>> {
         self.pay(8 * STEP)?;
         let time = parse_local(&self.string(format)?, &self.string(input)?);
-        time.map_or_else(|| error("a string is not a time in this format"), |time| Ok(parts_of(time)))
+        or_error(time.map(parts_of), "a string is not a time in this format")
     }
 
     pub(super) fn format_time(&mut self, input: &Value, format: &Value) -> Outcome<Value<'a>> {
@@ -153,10 +153,6 @@ impl<'a> Machine<'a> {
         let format = self.string(format)?;
         // A conversion can have a width.
         self.pay(STEP * format.len())?;
-        let text = format_with(&format, time);
-        text.map_or_else(
-            || error("the time cannot be written in this format"),
-            |it| Ok(Value::String(it.into())),
-        )
+        or_error(format_with(&format, time).map(string), "the time cannot be written in this format")
     }
 }

@@ -1,6 +1,5 @@
 //! The counts and bounds of a file's columns, as Iceberg's manifests store them.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use parquet::basic::{ConvertedType, LogicalType};
@@ -49,21 +48,16 @@ fn combine(chunks: &[(&ColumnChunkMetaData, u64)]) -> Statistics {
         }
     }
     let all_bounds = all_bounds.unwrap_or_default();
-    total.lower = all_bounds.iter().min_by(|a, b| a.compare(b)).map(|bound| bound.encoded.clone());
-    total.upper = all_bounds.iter().max_by(|a, b| a.compare(b)).map(|bound| bound.encoded.clone());
+    total.lower = all_bounds.iter().min().map(|bound| bound.encoded.clone());
+    total.upper = all_bounds.iter().max().map(|bound| bound.encoded.clone());
     total
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Bound {
     /// The order of numbers. It is zero for the types that sort by their bytes.
     rank: i128,
     encoded: Vec<u8>,
-}
-
-impl Bound {
-    fn compare(&self, other: &Bound) -> Ordering {
-        (self.rank, &self.encoded).cmp(&(other.rank, &other.encoded))
-    }
 }
 
 fn bounds(chunk: &ColumnChunkMetaData) -> Option<[Bound; 2]> {

@@ -86,7 +86,7 @@ impl Node {
             return Node::Logical(logical);
         }
         let child = |name| member(schema, name).map_or(Node::Unknown, |it| Node::new(it, mapping));
-        match text(schema, "type") {
+        match text(schema, "type").or_else(|| member(schema, "fields").map(|_| "struct")) {
             Some("boolean") => Node::Plain(Type::Boolean),
             Some("int16") => Node::Short,
             Some("int8" | "int32") => Node::Plain(Type::Int),
@@ -98,9 +98,6 @@ impl Node {
             Some("array") => Node::List(Box::new(child("items"))),
             Some("map") => Node::Map(Box::new([child("keys"), child("values")])),
             Some("struct") => Node::with_fields(schema, &|it| Node::new(it, mapping)),
-            None if member(schema, "fields").is_some() => {
-                Node::with_fields(schema, &|it| Node::new(it, mapping))
-            }
             _ => Node::Unknown,
         }
     }
