@@ -6,8 +6,8 @@ mod versions;
 use serde_json::Value as Json;
 
 use crate::Error;
-use crate::metadata::Metadata;
-use crate::storage::Storage;
+use crate::metadata::{Metadata, NewTable};
+use crate::table::Table;
 pub(crate) use rest::Rest;
 pub use rest::{Connection, Response, RestSettings};
 
@@ -16,33 +16,29 @@ pub(crate) enum Catalog {
     Versions { location: String },
 }
 
-impl Catalog {
-    /// Also points `storage` at the table. None if the table does not exist.
-    pub(crate) async fn load(&mut self, storage: &mut Storage) -> Result<Option<Metadata>, Error> {
-        match self {
-            Catalog::Rest(rest) => rest.load(storage).await,
-            Catalog::Versions { location } => versions::load(location, storage).await,
+impl Table {
+    /// The current metadata, or None if the table does not exist. It also renews the credentials for the files.
+    pub async fn load(&mut self) -> Result<Option<Metadata>, Error> {
+        match &mut self.catalog {
+            Catalog::Rest(rest) => rest.load(&mut self.storage).await,
+            Catalog::Versions { location } => versions::load(location, &mut self.storage).await,
         }
     }
 
-    /// Also succeeds if another writer was first.
-    pub(crate) async fn create(&mut self, storage: &Storage, request: Json) -> Result<(), Error> {
-        match self {
-            Catalog::Rest(rest) => rest.create(storage, request).await,
-            Catalog::Versions { location } => versions::create(location, storage, &request).await,
+    /// Call it after `load` has returned None. It also succeeds if another writer has created the table since.
+    pub async fn create(&mut self, table: NewTable<'_>) -> Result<(), Error> {
+        let request = table.request()?;
+        match &mut self.catalog {
+            Catalog::Rest(rest) => rest.create(&self.storage, request).await,
+            Catalog::Versions { location } => versions::create(location, &self.storage, &request).await,
         }
     }
 
     /// False after a conflict. That does not prove a failure, because a repeated request conflicts with itself.
-    pub(crate) async fn commit(
-        &mut self,
-        storage: &Storage,
-        base: &Metadata,
-        updates: &[Json],
-    ) -> Result<bool, Error> {
-        match self {
+    pub(crate) async fn commit_updates(&mut self, base: &Metadata, updates: &[Json]) -> Result<bool, Error> {
+        match &mut self.catalog {
             Catalog::Rest(rest) => rest.commit(base, updates).await,
-            Catalog::Versions { .. } => versions::commit(storage, base, updates).await,
+            Catalog::Versions { .. } => versions::commit(&self.storage, base, updates).await,
         }
     }
 }

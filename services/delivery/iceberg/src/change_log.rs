@@ -65,9 +65,9 @@ pub(crate) struct ChangeLog {
 
 /// The files of all logs of a table.
 pub(crate) fn paths(metadata: &Metadata) -> impl Iterator<Item = String> {
-    let texts = metadata.properties.iter().filter(|(name, _)| name.starts_with(PROPERTY_PREFIX));
-    texts
-        .filter_map(|(_, text)| serde_json::from_str::<Head>(text).ok())
+    let names = metadata.properties.keys().filter(|name| name.starts_with(PROPERTY_PREFIX));
+    names
+        .filter_map(move |name| metadata.parse_property::<Head>(name).ok())
         .flat_map(|it| it.files)
         .map(|it| it.path)
 }
@@ -119,10 +119,7 @@ impl Table {
         starts: &BTreeMap<i32, i64>,
     ) -> Result<(), Error> {
         let property = format!("{PROPERTY_PREFIX}{name}");
-        let head =
-            base.properties.get(&property).map_or(Ok(Head::default()), |text| serde_json::from_str(text));
-        let mut head =
-            head.map_err(|_| Error::Refused(format!("the table's property {property} is not valid")))?;
+        let mut head: Head = base.parse_property(&property)?;
         if head.topic_id != topic_id
             || starts.iter().any(|(partition, start)| head.ends.get(partition) > Some(start))
         {

@@ -117,7 +117,7 @@ impl Table {
         ];
         branch.extend(own.map(|(name, value)| (name.to_owned(), value)));
         updates.push(branch.into());
-        let is_committed = self.catalog.commit(&self.storage, base, &updates).await?;
+        let is_committed = self.commit_updates(base, &updates).await?;
         if is_committed {
             self.last_commit = Some(format!("snapshot {} of {}", new.id, base.location));
         }
@@ -140,9 +140,8 @@ impl Table {
             kinds.entry((file.content != Content::Data, file.partition.spec_id)).or_default().0.push(Entry {
                 status: Status::Added,
                 snapshot_id: new.id,
-                sequence_number: new.sequence_number,
                 file_sequence_number: Some(new.sequence_number),
-                file: file.clone(),
+                file: DataFile { sequence_number: new.sequence_number, ..file.clone() },
             });
         }
         for manifest in

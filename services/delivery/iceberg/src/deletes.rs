@@ -22,36 +22,34 @@ fn columns() -> [Column; 2] {
     [column("file_path", Type::String, PATH_ID), column("pos", Type::Long, POSITION_ID)]
 }
 
-impl Table {
-    pub(crate) async fn read_deletes(&self, file: &DataFile, positions: &mut Positions) -> Result<(), Error> {
-        self.scan(file, &columns(), |_, row| {
-            let [(_, Value::String(path)), (_, Value::Long(position))] = &row[..] else {
-                return Err(RowError("a path or a position is missing".to_owned()));
-            };
-            match positions.get_mut(&**path) {
-                Some(known) => drop(known.insert(*position)),
-                None => drop(positions.insert(path.to_string(), [*position].into())),
-            }
-            Ok(())
-        })
-        .await
+fn add_position(row: &Row<'_>, positions: &mut Positions) -> Result<(), RowError> {
+    let [(_, Value::String(path)), (_, Value::Long(position))] = &row[..] else {
+        return Err(RowError("a path or a position is missing".to_owned()));
+    };
+    match positions.get_mut(&**path) {
+        Some(known) => drop(known.insert(*position)),
+        None => drop(positions.insert(path.to_string(), [*position].into())),
     }
+    Ok(())
+}
 
-    pub(crate) async fn all_deletes(&self, files: &[DataFile]) -> Result<Positions, Error> {
-        let mut deleted = Positions::new();
+impl Table {
+    /// Skips the files that are not position deletes.
+    pub(crate) async fn read_deletes(&self, files: &[&DataFile]) -> Result<Positions, Error> {
+        let mut positions = Positions::new();
         for file in files {
             if file.content == Content::PositionDeletes {
-                self.read_deletes(file, &mut deleted).await?;
+                self.scan(file, &columns(), |_, row| add_position(&row, &mut positions)).await?;
             }
         }
-        Ok(deleted)
+        Ok(positions)
     }
 
     /// All rows of a small table, for tests and simulations. It ignores equality deletes.
     pub async fn all_rows(&mut self, metadata: &Metadata) -> Result<Vec<Row<'static>>, Error> {
         let files = self.live_files(metadata).await?;
         let schema = metadata.schema()?;
-        let mut deleted = self.all_deletes(&files).await?;
+        let mut deleted = self.read_deletes(&Vec::from_iter(&files)).await?;
         let mut all = Vec::new();
         for file in &files {
             if file.content == Content::Data {

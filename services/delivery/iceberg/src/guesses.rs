@@ -80,8 +80,7 @@ fn leaves(columns: &[Column], prefix: &str) -> Vec<(String, Option<i32>)> {
 
 impl Metadata {
     pub fn guesses(&self) -> Guesses {
-        let stored =
-            self.properties.get(PROPERTY).and_then(|text| serde_json::from_str::<Guesses>(text).ok());
+        let stored = self.parse_property::<Guesses>(PROPERTY).ok();
         stored
             .filter(|it| it.sequence == self.last_sequence_number && !it.columns.is_empty())
             .unwrap_or_default()

@@ -155,8 +155,7 @@ impl Table {
         live.retain(|file| file.content != Content::Data && !self.key_index.has_applied(file));
         for file in &live {
             if file.content == Content::PositionDeletes {
-                let mut positions = Positions::new();
-                self.read_deletes(file, &mut positions).await?;
+                let positions = self.read_deletes(&[file]).await?;
                 self.key_index.apply(file, positions);
             }
         }

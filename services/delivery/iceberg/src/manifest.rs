@@ -35,7 +35,7 @@ pub struct DataFile {
     pub(crate) partition: Partition,
     pub(crate) rows: i64,
     pub(crate) size_bytes: i64,
-    /// 0 until it is read from a manifest.
+    /// 0 until it is in an entry of a manifest.
     pub(crate) sequence_number: i64,
     /// The columns that a file of equality deletes compares.
     pub(crate) equality_ids: Vec<i32>,
@@ -136,7 +136,6 @@ pub(crate) enum Status {
 pub(crate) struct Entry {
     pub(crate) status: Status,
     pub(crate) snapshot_id: i64,
-    pub(crate) sequence_number: i64,
     pub(crate) file_sequence_number: Option<i64>,
     pub(crate) file: DataFile,
 }
@@ -184,7 +183,6 @@ impl Manifest {
             entries.push(Entry {
                 status: Status::Existing,
                 snapshot_id: record.long(1).or(self.record.long(503)).ok_or(INCOMPLETE)?,
-                sequence_number,
                 file_sequence_number: record.long(4).or(inherited),
                 file,
             });
@@ -399,14 +397,14 @@ impl NewSnapshot {
             Datum::Record(vec![
                 (0, Datum::Long(entry.status as i64)),
                 (1, Datum::Long(entry.snapshot_id)),
-                (3, Datum::Long(entry.sequence_number)),
+                (3, Datum::Long(entry.file.sequence_number)),
                 (4, entry.file_sequence_number.map_or(Datum::Null, Datum::Long)),
                 (2, entry.file.to_datum()),
             ])
         });
         let bytes = avro::write(&entry_schema(spec), &header, self.marker, records)?;
         let oldest =
-            entries.iter().filter(|it| it.status != Status::Deleted).map(|it| it.sequence_number).min();
+            entries.iter().filter(|it| it.status != Status::Deleted).map(|it| it.file.sequence_number).min();
         let mut fields = vec![
             (500, Datum::text(&path)),
             (501, Datum::Long(bytes.len() as i64)),

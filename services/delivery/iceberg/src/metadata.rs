@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rows::{Column, RowError, Type};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value as Json, json};
@@ -234,9 +235,15 @@ impl Metadata {
         self.location.split('/').nth(2).is_some_and(|bucket| bucket.ends_with("--table-s3"))
     }
 
+    /// A property that holds JSON. The default if the table lacks it.
+    pub(crate) fn parse_property<T: Default + DeserializeOwned>(&self, name: &str) -> Result<T, Error> {
+        let value = self.properties.get(name).map_or(Ok(T::default()), |text| serde_json::from_str(text));
+        value.map_err(|_| Error::Refused(format!("the table's property {name} is not valid")))
+    }
+
     /// The key of a table that was created without identifier fields.
     pub fn key_names(&self) -> Vec<String> {
-        self.properties.get(KEY).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        self.parse_property(KEY).unwrap_or_default()
     }
 
     fn partition_fields(&self) -> impl Iterator<Item = &Json> {

@@ -36,9 +36,6 @@ impl Metadata {
                 "the table was rolled back, or its property {property} was changed: undo that, or reset the delivery"
             )));
         }
-        let next = stored.map_or(Ok(BTreeMap::new()), |text| serde_json::from_str(text));
-        let next =
-            next.map_err(|_| Error::Refused(format!("the table's property {property} is not valid")))?;
-        Ok(Offsets { property, next })
+        Ok(Offsets { next: self.parse_property(&property)?, property })
     }
 }

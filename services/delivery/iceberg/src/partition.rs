@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use crate::Error;
 use crate::avro::Datum;
-use crate::schema::Schema;
+use crate::schema::{Schema, id_of};
 
 const FIELDS_MAX: usize = 16;
 /// Manifests and manifest lists repeat the values of partitions.
@@ -196,18 +196,17 @@ pub struct Spec {
 
 impl Spec {
     pub(crate) fn parse(json: &Json, schema: &Schema) -> Result<Spec, Error> {
-        let number = |json: &Json| json.as_i64().and_then(|it| i32::try_from(it).ok());
         let field = |json: &Json| {
             let transform = Transform::parse(json["transform"].as_str()?)?;
-            let (path, source) = schema.find(number(&json["source-id"])?)?;
-            let (id, name) = (number(&json["field-id"])?, json["name"].as_str()?.to_owned());
+            let (path, source) = schema.find(id_of(&json["source-id"])?)?;
+            let (id, name) = (id_of(&json["field-id"])?, json["name"].as_str()?.to_owned());
             Some(Field { id, name, result: transform.result(&source)?, transform, path, source })
         };
         let unsupported =
             |json: &Json| Error::Refused(format!("the table's partition field {json} is not supported"));
         let fields = json["fields"].as_array().into_iter().flatten();
         let fields = fields.map(|it| field(it).ok_or_else(|| unsupported(it))).collect::<Result<_, _>>()?;
-        Ok(Spec { id: number(&json["spec-id"]).unwrap_or(0), fields, fields_json: json["fields"].clone() })
+        Ok(Spec { id: id_of(&json["spec-id"]).unwrap_or(0), fields, fields_json: json["fields"].clone() })
     }
 
     /// The partition of a row that consists of `parts`, and whose `absent` fields are not known yet. The result stays the

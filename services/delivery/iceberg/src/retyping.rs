@@ -58,8 +58,7 @@ fn replacement(stored: &Column, wanted: &Type, is_declared: bool) -> Option<Colu
 
 /// Whether the column, or one inside it, has got another id.
 pub fn is_replaced(old: &Column, new: &Column) -> bool {
-    old.id != new.id
-        || old.kind.children().iter().zip(new.kind.children()).any(|(old, new)| is_replaced(old, new))
+    has_change(old, new, &|old, new| old.id != new.id)
 }
 
 /// Whether `is_changed` holds for a column and its replacement, or for a column inside them.

@@ -164,7 +164,7 @@ impl Table {
         let mut files = Vec::new();
         let mut deleted = Positions::new();
         for file in newer {
-            let positions = self.all_deletes(std::slice::from_ref(&file)).await?;
+            let positions = self.read_deletes(&[&file]).await?;
             files.extend(positions.keys().all(|path| !older.contains(path)).then_some(file));
             for (path, positions) in positions {
                 deleted.entry(path).or_default().extend(positions);

@@ -13,20 +13,6 @@ const JSON_DOC: &str = "weir.json";
 /// Iceberg's metadata columns. Spark cannot select a column of the table that has such a name.
 pub const RESERVED: [&str; 7] =
     ["_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number"];
-const PRIMITIVES: [(&str, Type); 12] = [
-    ("boolean", Type::Boolean),
-    ("int", Type::Int),
-    ("long", Type::Long),
-    ("float", Type::Float),
-    ("double", Type::Double),
-    ("date", Type::Date),
-    ("time", Type::Time),
-    ("timestamp", Type::Timestamp { has_zone: false }),
-    ("timestamptz", Type::Timestamp { has_zone: true }),
-    ("string", Type::String),
-    ("uuid", Type::Uuid),
-    ("binary", Type::Bytes),
-];
 
 /// Every column has an id.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,7 +27,7 @@ pub struct Schema {
     fields: BTreeMap<i32, Json>,
 }
 
-fn id_of(json: &Json) -> Option<i32> {
+pub(crate) fn id_of(json: &Json) -> Option<i32> {
     json.as_i64().and_then(|id| i32::try_from(id).ok())
 }
 
@@ -141,7 +127,7 @@ impl Schema {
 
     fn type_json(&self, kind: &Type) -> Json {
         match kind {
-            Type::Decimal { precision, scale } => format!("decimal({precision}, {scale})").into(),
+            Type::Json => "string".into(),
             Type::Struct(columns) => self.struct_json(columns),
             Type::List(element) => json!({
                 "type": "list", "element-id": element.id, "element": self.type_json(&element.kind),
@@ -152,7 +138,8 @@ impl Schema {
                 "value-id": pair[1].id, "value": self.type_json(&pair[1].kind),
                 "value-required": self.is_required(&pair[1]),
             }),
-            _ => PRIMITIVES.iter().find(|(_, it)| it == kind).map_or("string", |(name, _)| name).into(),
+            // `rows` uses the names of Iceberg.
+            _ => kind.to_string().into(),
         }
     }
 
@@ -239,7 +226,7 @@ fn primitive(text: &str) -> Option<Type> {
         let precision = precision.trim().parse().ok().filter(|it| (1..=38).contains(it))?;
         return Some(Type::Decimal { precision, scale: scale.trim().parse().ok()? });
     }
-    PRIMITIVES.into_iter().find(|(name, _)| *name == text).map(|(_, kind)| kind)
+    Type::PLAIN.into_iter().find(|kind| *kind != Type::Json && kind.to_string() == text)
 }
 
 fn holds_json(kind: &Type) -> bool {
@@ -260,13 +247,7 @@ pub fn check_names(columns: &[Column]) -> Result<(), RowError> {
                     "the field name {name:?} is empty, or differs from another only in case or nesting"
                 )));
             }
-            let inner = match &column.kind {
-                Type::List(element) => std::slice::from_ref(&**element),
-                Type::Map(pair) => &pair[..],
-                Type::Struct(inner) => inner,
-                _ => continue,
-            };
-            check(inner, &format!("{name}."), seen)?;
+            check(column.kind.children(), &(name + "."), seen)?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::catalog::{Catalog, Rest, RestSettings};
 use crate::change_log::ChangeLog;
 use crate::key_index::KeyIndex;
 use crate::manifest::{self, Content, DataFile, Entry, Manifest};
-use crate::metadata::{Metadata, NewTable, Snapshot};
+use crate::metadata::{Metadata, Snapshot};
 use crate::partition::Partition;
 use crate::storage::Storage;
 use crate::{Environment, Error};
@@ -57,16 +57,6 @@ impl Table {
             orphans_deleted_ms: None,
             last_commit: None,
         }
-    }
-
-    /// The current metadata, or None if the table does not exist. It also renews the credentials for the files.
-    pub async fn load(&mut self) -> Result<Option<Metadata>, Error> {
-        self.catalog.load(&mut self.storage).await
-    }
-
-    /// Call it after `load` has returned None. It also succeeds if another writer has created the table since.
-    pub async fn create(&mut self, table: NewTable<'_>) -> Result<(), Error> {
-        self.catalog.create(&self.storage, table.request()?).await
     }
 
     /// Checks that the files of the table can be read, and that a file can be written.

@@ -23,6 +23,25 @@ enum Declared {
     Struct(Vec<(String, Declared)>),
 }
 
+impl Type {
+    /// The types that a name alone describes.
+    pub const PLAIN: [Type; 13] = [
+        Type::Boolean,
+        Type::Int,
+        Type::Long,
+        Type::Float,
+        Type::Double,
+        Type::String,
+        Type::Uuid,
+        Type::Bytes,
+        Type::Json,
+        Type::Date,
+        Type::Time,
+        Type::Timestamp { has_zone: false },
+        Type::Timestamp { has_zone: true },
+    ];
+}
+
 impl Declarations {
     pub fn parse(text: &str) -> Result<Declarations, RowError> {
         Ok(Declarations { fields: parser::parse(text)?, ..Declarations::default() })

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Error;
 use crate::commit::{COMPACTION, Commit};
-use crate::deletes::Positions;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::Partition;
@@ -19,12 +18,6 @@ const SMALL_FILE_BYTES: i64 = 16 << 20;
 const ROUND_BYTES_MAX: i64 = 128 << 20;
 const ROUND_FILES_MAX: usize = 1000;
 const ATTEMPTS_MAX: usize = 5;
-
-#[derive(Default)]
-struct Files<'a> {
-    data: Vec<&'a DataFile>,
-    deletes: Vec<&'a DataFile>,
-}
 
 #[derive(Default)]
 struct Round {
@@ -72,15 +65,14 @@ impl Table {
         if live.iter().any(|it| it.content == Content::EqualityDeletes) {
             return Ok(());
         }
-        let mut partitions: BTreeMap<&Partition, Files<'_>> = BTreeMap::new();
+        let mut partitions: BTreeMap<&Partition, Vec<&DataFile>> = BTreeMap::new();
         for file in &live {
-            let files = partitions.entry(&file.partition).or_default();
-            if file.content == Content::Data { &mut files.data } else { &mut files.deletes }.push(file);
+            partitions.entry(&file.partition).or_default().push(file);
         }
         let (schema, mut round) = (base.schema()?, Round::default());
         for (partition, files) in partitions {
             if !round.is_full() && base.spec(partition.spec_id, &schema).is_ok() {
-                self.compact_partition(&base, &schema, partition, &files, &mut round).await?;
+                self.compact_partition(&base, &schema, partition, files, &mut round).await?;
             }
         }
         for _ in 0..ATTEMPTS_MAX {
@@ -98,14 +90,11 @@ impl Table {
             if self.commit(&base, commit).await? {
                 break;
             }
-            match self.load().await? {
-                Some(next)
-                    if next.has_layout_of(&base) && round.applies_to(&self.live_files(&next).await?) =>
-                {
-                    base = next
-                }
-                _ => break,
+            let Some(next) = self.load().await?.filter(|it| it.has_layout_of(&base)) else { break };
+            if !round.applies_to(&self.live_files(&next).await?) {
+                break;
             }
+            base = next;
         }
         Ok(())
     }
@@ -115,22 +104,18 @@ impl Table {
         base: &Metadata,
         schema: &Schema,
         partition: &Partition,
-        files: &Files<'_>,
+        files: Vec<&DataFile>,
         round: &mut Round,
     ) -> Result<(), Error> {
+        let (data, deletes): (Vec<_>, Vec<_>) = files.into_iter().partition(|it| it.content == Content::Data);
         let is_usable =
             |it: &&DataFile| it.is_parquet && it.size_bytes <= ROUND_BYTES_MAX && !may_be_imported(base, it);
-        let usable: Vec<_> = files.data.iter().copied().filter(is_usable).collect();
+        let usable: Vec<_> = data.iter().copied().filter(is_usable).collect();
         let mut inputs = small_files(&usable);
-        if inputs.is_empty() && files.deletes.len() < FILES_MIN
-            || files.deletes.iter().any(|it| !it.is_parquet)
-        {
+        if inputs.is_empty() && deletes.len() < FILES_MIN || deletes.iter().any(|it| !it.is_parquet) {
             return Ok(());
         }
-        let mut positions = Positions::new();
-        for file in &files.deletes {
-            self.read_deletes(file, &mut positions).await?;
-        }
+        let mut positions = self.read_deletes(&deletes).await?;
         let is_sparse = |it: &&DataFile| {
             positions.get(&it.path).is_some_and(|deleted| deleted.len() as i64 * 3 >= it.rows)
         };
@@ -145,12 +130,12 @@ impl Table {
             rewrite.add(file, |position| deleted.contains(&position)).await?;
         }
         round.added.extend(rewrite.finish().await?);
-        let paths: BTreeSet<_> = files.data.iter().map(|it| &it.path).collect();
+        let paths: BTreeSet<_> = data.iter().map(|it| &it.path).collect();
         positions.retain(|path, _| paths.contains(path));
         if !positions.is_empty() {
             round.added.push(self.write_deletes(base, partition, &positions).await?);
         }
-        round.removed.extend(files.deletes.iter().map(|it| it.path.clone()));
+        round.removed.extend(deletes.iter().map(|it| it.path.clone()));
         round.partitions.insert(partition.clone());
         Ok(())
     }

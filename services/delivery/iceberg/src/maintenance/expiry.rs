@@ -133,7 +133,7 @@ impl Table {
             .iter()
             .map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]}))
             .collect();
-        self.catalog.commit(&self.storage, &base, &updates).await?;
+        self.commit_updates(&base, &updates).await?;
         let is_same = |it: &Metadata| it.table_uuid == base.table_uuid;
         let Some(after) = self.load().await?.filter(is_same) else { return Ok(()) };
         let ids: BTreeSet<_> = after.snapshots.iter().map(|it| it.snapshot_id).collect();
@@ -172,7 +172,7 @@ impl Table {
             return Ok(());
         }
         let update = json!({"action": "remove-schemas", "schema-ids": unused});
-        if let Err(error) = self.catalog.commit(&self.storage, base, &[update]).await {
+        if let Err(error) = self.commit_updates(base, &[update]).await {
             // Older catalogs do not know this update.
             tracing::warn!(%error, "cannot remove the old schemas of an Iceberg table");
             self.keeps_schemas = matches!(error, Error::Refused(_));

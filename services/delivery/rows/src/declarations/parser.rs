@@ -8,21 +8,6 @@ use crate::column::{COLUMNS_MAX, NAME_BYTES_MAX, NESTING_MAX, PRECISION_MAX, pos
 use crate::fault::{Fault, shown};
 use crate::{Type, path};
 
-const PLAIN_TYPES: [Type; 13] = [
-    Type::Boolean,
-    Type::Int,
-    Type::Long,
-    Type::Float,
-    Type::Double,
-    Type::String,
-    Type::Uuid,
-    Type::Bytes,
-    Type::Json,
-    Type::Date,
-    Type::Time,
-    Type::Timestamp { has_zone: false },
-    Type::Timestamp { has_zone: true },
-];
 const UNITS: [(&str, i128); 5] =
     [("days", NANOS_PER_DAY), ("s", NANOS_PER_SECOND), ("ms", 1_000_000), ("us", 1000), ("ns", 1)];
 
@@ -141,8 +126,8 @@ impl Parser<'_> {
             self.require(")")?;
             return Ok(Cast { kind: Type::Decimal { precision, scale }, unit_nanos: None });
         }
-        let Some(kind) = PLAIN_TYPES.into_iter().find(|kind| self.take(&kind.to_string())) else {
-            let names = PLAIN_TYPES.map(|kind| kind.to_string()).join(", ");
+        let Some(kind) = Type::PLAIN.into_iter().find(|kind| self.take(&kind.to_string())) else {
+            let names = Type::PLAIN.map(|kind| kind.to_string()).join(", ");
             return Err(self.expected(&format!("{names}, decimal(P, S), list<TYPE> or map<TYPE>")));
         };
         let mut unit_nanos = None;
