@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use host::Host;
 use iceberg::{Guesses, Metadata, Replacement, Schema, Table};
-use rows::{Fitting, Type};
+use rows::{Column, Fitting, Type};
 
 use self::creation::{EARLY_DELETES_MAX, EarlyDeletes, Start};
 use self::selection::{Selection, Target};
@@ -115,12 +115,17 @@ impl Destination for Iceberg {
 
     fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async {
-            if self.settings.fitting.declared.is_empty() {
+            let has_types = !self.settings.fitting.declared.is_empty();
+            if !has_types && self.settings.changes.key_fields().is_empty() {
                 return Ok(());
             }
             let Some(base) = self.table.load().await?.filter(Metadata::is_own) else { return Ok(()) };
             let schema = base.schema()?;
             let key = self.settings.key_columns(&base, &schema)?;
+            check_key(&base, &schema, &key)?;
+            if !has_types {
+                return Ok(());
+            }
             let wide_ids = self.table.columns_beyond_double(&base).await?;
             Shape::new(&self.settings, &base, &schema, &key, self.settings.growth)
                 .check_declarations(&wide_ids)
@@ -150,6 +155,20 @@ impl Destination for Iceberg {
             }
         })
     }
+}
+
+/// Writes would follow another key, but the schema would still tell readers that its identifier fields are unique.
+fn check_key(base: &Metadata, schema: &Schema, key: &[Column]) -> Result<(), Failure> {
+    let is_identifier = |it: &&Column| it.id.is_some_and(|id| schema.key_ids.contains(&id));
+    let identifiers: Vec<_> = schema.columns.iter().filter(is_identifier).map(|it| &it.name).collect();
+    let names: Vec<_> = key.iter().map(|it| &it.name).collect();
+    if !base.has_snapshot() || identifiers.is_empty() || names.is_empty() || identifiers == names {
+        return Ok(());
+    }
+    Err(Failure::Refused(format!(
+        "the table has the identifier fields {identifiers:?}, and key.fields names {names:?}: \
+         use a new table, or first change the identifier fields with a query engine"
+    )))
 }
 
 fn commit_name(plan: &Plan) -> String {

@@ -209,3 +209,24 @@ fn a_write_names_its_snapshot() {
         assert!(destination.written_place().unwrap().starts_with(&start));
     });
 }
+
+#[test]
+fn key_fields_must_be_the_identifier_fields_of_a_filled_table() {
+    for has_identifier_fields in ["true", "false"] {
+        simulate(1, |_, context| async move {
+            let with_key = |key| {
+                let identifiers = ("table.identifier.fields", has_identifier_fields);
+                open(&[("mode", "upsert"), ("key.fields", key), identifiers], &context)
+            };
+            with_key("c").check_declarations().await.unwrap();
+            let rejections = with_key("a,b").write(&one(0, json!({"a": 1, "b": 2, "c": 3}))).await;
+            assert_eq!(rejections, Ok(Vec::new()));
+            with_key("b,a").check_declarations().await.unwrap();
+            for other in ["a", "c", "a,b,c"] {
+                let refusal = with_key(other).check_declarations().await.err().map(|it| it.to_string());
+                let is_refused = refusal.map(|it| it.contains(r#"the identifier fields ["a", "b"]"#));
+                assert_eq!(is_refused, (has_identifier_fields == "true").then_some(true), "{other}");
+            }
+        });
+    }
+}
