@@ -19,7 +19,7 @@ pub trait Destination: Send {
     /// Checks the address, the credentials and the permissions, and changes no data.
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>>;
 
-    /// Refuses declared types that an existing table would not get, or that would round its values.
+    /// Refuses declared types and keys that an existing table would not get, and types that would round its values.
     fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(std::future::ready(Ok(())))
     }

@@ -71,6 +71,7 @@ pub fn open(
         server: Server { endpoint },
         host: context.host.clone(),
         name: format!("{}.{}", quoted(&database, '`'), quoted(&table, '`')),
+        has_example_database: options.is_example(DATABASE.name),
         database,
         table,
         rules: Rules::new(options)?,
@@ -85,6 +86,8 @@ struct ClickHouse {
     server: Server,
     host: Host,
     database: String,
+    /// It comes from a topic or a field that is not known yet.
+    has_example_database: bool,
     table: String,
     /// The database and the table in quotes.
     name: String,
@@ -110,7 +113,7 @@ impl ClickHouse {
 impl Destination for ClickHouse {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            if let Some(reason) = self.missing_database().await? {
+            if let Some(reason) = self.missing_database().await?.filter(|_| !self.has_example_database) {
                 return Err(Failure::Refused(reason));
             }
             self.describe().await.map(drop)

@@ -187,3 +187,17 @@ async fn debezium_replaces_and_deletes_rows() {
         assert_eq!(server.open(&format!("by_{column}"), "debezium").test().await.is_ok(), is_usable);
     }
 }
+
+#[tokio::test]
+async fn a_database_that_is_not_known_yet_does_not_fail_the_test() {
+    let Some(server) = Server::start() else { return };
+    let to = format!("clickhouse+{}", server.url);
+    for (database, passes) in [("!{topic:1}", true), ("absent", false)] {
+        let settings = [("topic.pattern", "db.(.*)"), ("to", &to), ("table", "t"), ("database", database)];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let definition = delivery::definition::Definition::parse("d", &settings).unwrap();
+        let mut destination =
+            delivery::destinations::open(&definition, &support::context(&[&server.url])).unwrap();
+        assert_eq!(destination.test().await.is_ok(), passes, "{database}");
+    }
+}
