@@ -39,7 +39,7 @@ use host::Mutex;
 use rows::RowError;
 use tokio::sync::Semaphore;
 
-use self::decoder::{Decoder, Selected, Views};
+use self::decoder::{Schemas, Selected, Views};
 pub use self::environment::Environment;
 use self::event::{Envelope, PAYLOAD_BYTES_MAX};
 use self::failures::{Condition, FailureStore};
@@ -56,7 +56,7 @@ use crate::decoding::SchemaSource;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination, Failure, Rejection};
 use crate::options::{Options, SettingError, Table};
-use crate::task::{Group, TaskError, connections};
+use crate::task::{Group, TaskError, connections, short_reason};
 
 pub(crate) const TABLES: &[Table] =
     &[mapping::SETTINGS, failures::SETTINGS, remote::SETTINGS, crate::destinations::endpoint::SETTINGS];
@@ -65,8 +65,6 @@ pub(crate) const TABLES: &[Table] =
 const CALLS_OF_TASK_MAX: usize = 32;
 /// Each topic has a consumer of its own.
 pub const TOPICS_MAX: usize = 32;
-/// Every commit stores the last error.
-const LAST_ERROR_BYTES_MAX: usize = 250;
 
 /// Runs the user's code.
 pub trait Handler: Send + Sync {
@@ -113,7 +111,8 @@ pub struct Function {
     /// One permit less for batches that have failed, so that those which hang leave a process to the others.
     repeated_calls: Arc<Semaphore>,
     failures: Arc<FailureStore>,
-    decoder: Decoder,
+    registry: Option<Arc<dyn SchemaSource>>,
+    schemas: Mutex<Schemas>,
     has_unfiltered_records: AtomicBool,
     /// The calls since `take_activity`.
     activity: Mutex<Activity>,
@@ -129,7 +128,7 @@ pub struct Function {
 fn stream_of(topic: &str, mapping: &Mapping) -> Option<Stream> {
     (mapping.source == EventSource::Kinesis).then(|| {
         let default = || event::arn("kinesis", &format!("stream/{topic}"));
-        Stream::new(topic, Some(mapping.source_arn_or(default)))
+        Stream::new(topic, mapping.source_arn_or(default))
     })
 }
 
@@ -176,7 +175,8 @@ impl Function {
             mapping: Arc::new(mapping),
             handler: handler.into(),
             failures: Arc::new(failures),
-            decoder: Decoder::new(None),
+            registry: None,
+            schemas: Mutex::default(),
             has_unfiltered_records: AtomicBool::new(false),
             activity: Mutex::default(),
             stream,
@@ -198,7 +198,8 @@ impl Function {
             calls: Arc::clone(&self.calls),
             repeated_calls: Arc::clone(&self.repeated_calls),
             failures: Arc::clone(&self.failures),
-            decoder: Decoder::new(self.decoder.source.clone()),
+            registry: self.registry.clone(),
+            schemas: Mutex::default(),
             has_unfiltered_records: AtomicBool::new(false),
             activity: Mutex::default(),
             stream: stream_of(topic, &self.mapping),
@@ -214,7 +215,7 @@ impl Function {
     }
 
     pub fn set_schemas(&mut self, source: Arc<dyn SchemaSource>) {
-        self.decoder = Decoder::new(Some(source));
+        self.registry = Some(source);
     }
 
     /// Checks the output topic and the destination of failures.
@@ -237,10 +238,8 @@ impl Function {
         let mut activity = self.activity.lock();
         activity.calls += 1;
         if let Some(error) = error {
-            let text =
-                error[..error.floor_char_boundary(LAST_ERROR_BYTES_MAX)].replace(char::is_control, " ");
             activity.failed_calls += 1;
-            activity.last_error = Some((self.client.host.clock().wall_ms(), text));
+            activity.last_error = Some((self.client.host.clock().wall_ms(), short_reason(error)));
         }
     }
 

@@ -33,6 +33,7 @@ use wire::client::ClusterError;
 
 use self::ledger::Input;
 pub use self::ledger::restored_metadata;
+pub(crate) use self::ledger::short_reason;
 pub use self::reset::{reset, reset_at};
 use self::runner::Runner;
 use self::shared::Shared;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use host::Mutex;
 use schemas::framing::SchemaId;
 use schemas::{Format, JsonWriter, Schema, Style};
 
@@ -15,7 +14,7 @@ use super::event::RECORDS_BYTES_MAX;
 use super::failures::Condition;
 use crate::batch::Record;
 use crate::decoding::framing::Part;
-use crate::decoding::{Framing, LoadError, SchemaSource};
+use crate::decoding::{Framing, LoadError};
 use crate::task::TaskError;
 
 const SCHEMAS_MAX: usize = 200;
@@ -33,17 +32,13 @@ pub(super) struct Field {
 pub(super) type View = BTreeMap<Part, Field>;
 /// By offset.
 pub(super) type Views = BTreeMap<i64, View>;
+pub(super) type Schemas = BTreeMap<(Part, SchemaId), Arc<Schema>>;
 
 pub(super) enum Selected {
     Wanted(View),
     Filtered,
     /// No event can have the record.
     Unfit(Condition, String),
-}
-
-pub(super) struct Decoder {
-    pub(super) source: Option<Arc<dyn SchemaSource>>,
-    cache: Mutex<BTreeMap<(Part, SchemaId), Arc<Schema>>>,
 }
 
 pub(super) fn name_of(part: Part) -> &'static str {
@@ -63,27 +58,22 @@ pub(super) fn event_bytes_max(record: &Record, view: &View) -> usize {
     super::event::size_bytes_max(record) + view.iter().map(growth).sum::<usize>()
 }
 
-impl Decoder {
-    pub(super) fn new(source: Option<Arc<dyn SchemaSource>>) -> Decoder {
-        Decoder { source, cache: Mutex::default() }
-    }
-
-    async fn schema(&self, topic: &str, part: Part, id: SchemaId) -> Result<Arc<Schema>, LoadError> {
-        if let Some(schema) = self.cache.lock().get(&(part, id)) {
+impl Function {
+    async fn schema(&self, part: Part, id: SchemaId) -> Result<Arc<Schema>, LoadError> {
+        if let Some(schema) = self.schemas.lock().get(&(part, id)) {
             return Ok(Arc::clone(schema));
         }
-        let source = self.source.as_ref().expect("a function that decodes has a registry");
-        let schema = Arc::new(source.schema(id, &format!("{topic}-{}", name_of(part))).await?);
-        let mut cache = self.cache.lock();
+        let source = self.registry.as_ref().expect("a function that decodes has a registry");
+        let schema =
+            Arc::new(source.schema(id, &format!("{}-{}", self.definition.topic, name_of(part))).await?);
+        let mut cache = self.schemas.lock();
         if cache.len() == SCHEMAS_MAX {
             cache.pop_first();
         }
         cache.insert((part, id), Arc::clone(&schema));
         Ok(schema)
     }
-}
 
-impl Function {
     /// Decodes the record and applies the filter. An error concerns the registry, and not the record.
     pub(super) async fn select(&self, record: &Record) -> Result<Selected, TaskError> {
         let mut view = View::new();
@@ -121,7 +111,7 @@ impl Function {
         let Some(data) = data_of(record, part) else { return Ok(None) };
         let framed = Framing::KeysAndValues.split(record, part).map_err(|why| LoadError::Unusable(why.0))?;
         let framed = framed.ok_or_else(|| LoadError::Unusable("it has no schema id".to_owned()))?;
-        let schema = self.decoder.schema(&self.definition.topic, part, framed.id).await?;
+        let schema = self.schema(part, framed.id).await?;
         let payload = framed.payload(schema.format());
         let mut json = JsonWriter::for_input(data);
         // The other formats cannot be decoded unless they match their schema.

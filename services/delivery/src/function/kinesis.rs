@@ -12,8 +12,8 @@ use host::Mutex;
 use serde_json::{Value, json};
 use wire::client::Cluster;
 
-use super::event::{REGION, arn};
-use super::reply::ReplyError;
+use super::event::REGION;
+use super::reply::{ItemFailure, ReplyError, read_object};
 use crate::batch::Record;
 use crate::task::TaskError;
 
@@ -41,13 +41,9 @@ pub(super) fn key_of(record: &Record) -> Value {
 }
 
 impl Stream {
-    pub(super) fn new(topic: &str, given_arn: Option<String>) -> Stream {
+    pub(super) fn new(topic: &str, arn: String) -> Stream {
         let state = Mutex::new(State { map: Arc::default(), ready: BTreeSet::new() });
-        Stream {
-            topic: topic.to_owned(),
-            arn: given_arn.unwrap_or_else(|| arn("kinesis", &format!("stream/{topic}"))),
-            state,
-        }
+        Stream { topic: topic.to_owned(), arn, state }
     }
 
     pub(super) fn region(&self) -> &str {
@@ -148,14 +144,8 @@ impl Stream {
 
     /// The index of the first record in `batchItemFailures`, or the number of records if there is none.
     pub(super) fn first_failure(&self, body: &[u8], records: &[Record]) -> Result<usize, ReplyError> {
-        let items = match body.trim_ascii() {
-            b"" | b"null" | b"\"\"" | b"[]" => None,
-            body => {
-                serde_json::from_slice::<Response>(body)
-                    .map_err(ReplyError::StreamResponse)?
-                    .batch_item_failures
-            }
-        };
+        let response: Response = read_object(body).map_err(ReplyError::StreamResponse)?;
+        let items = response.batch_item_failures;
         let mut failed: BTreeSet<String> =
             items.into_iter().flatten().map(|item| item.item_identifier).collect();
         let places = self.places(records);
@@ -167,14 +157,8 @@ impl Stream {
     }
 }
 
-#[derive(serde::Deserialize)]
+#[derive(Default, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Response {
-    batch_item_failures: Option<Vec<ItemFailure>>,
-}
-
-#[derive(serde::Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ItemFailure {
-    item_identifier: String,
+    batch_item_failures: Option<Vec<ItemFailure<String>>>,
 }

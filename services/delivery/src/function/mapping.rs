@@ -137,11 +137,6 @@ fn is_function_arn(arn: &str) -> bool {
         && arn.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Takes the setting `call.timeout`.
-pub(super) fn call_timeout(options: &mut Options, default: Duration) -> Result<Duration, SettingError> {
-    Ok(options.find(&CALL_TIMEOUT)?.unwrap_or(default))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use host::{Host, Mutex};
 
 use super::extensions::Extensions;
-use super::mapping::call_timeout;
+use super::mapping::CALL_TIMEOUT;
 use super::private_tmp::PrivateTmp;
 use super::process::{Process, SHUTDOWN_TIME};
 use super::runtime_api::{Invocation, RuntimeApi, RuntimeError};
@@ -69,7 +69,7 @@ impl Processes {
             tmp: None,
             program: program.clone(),
             arguments: arguments.to_vec(),
-            timeout: call_timeout(options, Duration::from_secs(60))?,
+            timeout: options.find(&CALL_TIMEOUT)?.unwrap_or(Duration::from_secs(60)),
             idle: Mutex::default(),
         })
     }

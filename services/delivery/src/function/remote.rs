@@ -9,7 +9,7 @@ use hyper::{Method, Response, Uri};
 use sigv4::{AwsCredentials, Signer};
 
 use super::event::RESPONSE_BYTES_MAX;
-use super::mapping::{CALL_TIMEOUT_MAX, call_timeout};
+use super::mapping::{CALL_TIMEOUT, CALL_TIMEOUT_MAX};
 use super::reply::error_in;
 use super::{CallError, Handler, is_url};
 use crate::allowed::without_kind;
@@ -90,7 +90,7 @@ impl Remote {
             return Err(SettingError::conflict("a function has call.timeout instead of request.timeout.ms"));
         }
         let default = if is_lambda { CALL_TIMEOUT_MAX + LAMBDA_MARGIN } else { Duration::from_secs(60) };
-        let timeout = call_timeout(options, default)?;
+        let timeout = options.find(&CALL_TIMEOUT)?.unwrap_or(default);
         let statuses = options.find(&REJECT_STATUSES)?;
         let reject_statuses =
             parse_statuses(statuses.as_deref().unwrap_or(if is_lambda { "413" } else { "400,413,422,500" }))?;

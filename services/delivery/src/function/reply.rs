@@ -59,8 +59,8 @@ pub(super) enum OutputError {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ItemFailure {
-    item_identifier: ItemIdentifier,
+pub(super) struct ItemFailure<T> {
+    pub(super) item_identifier: T,
 }
 
 #[derive(Deserialize)]
@@ -102,6 +102,14 @@ pub(super) fn error_in(body: &[u8]) -> Option<String> {
     }
 }
 
+/// An empty response counts as an object without fields.
+pub(super) fn read_object<'a, T: Default + Deserialize<'a>>(body: &'a [u8]) -> serde_json::Result<T> {
+    match body.trim_ascii() {
+        b"" | b"null" | b"\"\"" | b"[]" => Ok(T::default()),
+        body => serde_json::from_slice(body),
+    }
+}
+
 impl Reply {
     pub(super) fn all_failed(records: &[Record], reason: String) -> Reply {
         Reply { failed: offsets(records), reason, output: Vec::new() }
@@ -119,10 +127,7 @@ impl Reply {
         if !has_partial_failures && output_partitions.is_none() {
             return Ok(reply);
         }
-        let fields: BTreeMap<String, &RawValue> = match body.trim_ascii() {
-            b"" | b"null" | b"\"\"" | b"[]" => BTreeMap::new(),
-            body => serde_json::from_slice(body).map_err(ReplyError::NotObject)?,
-        };
+        let fields: BTreeMap<String, &RawValue> = read_object(body).map_err(ReplyError::NotObject)?;
         let (partition, _) = records[0].position_in_topic();
         if let Some(list) = fields.get("batchItemFailures") {
             reply.failed = read_failures(list, &format!("{topic}-{partition}"), &offsets(records))?;
@@ -144,7 +149,7 @@ fn offsets(records: &[Record]) -> BTreeSet<i64> {
 }
 
 fn read_failures(list: &RawValue, name: &str, known: &BTreeSet<i64>) -> Result<BTreeSet<i64>, ReplyError> {
-    let items: Option<Vec<ItemFailure>> = serde_json::from_str(list.get())
+    let items: Option<Vec<ItemFailure<ItemIdentifier>>> = serde_json::from_str(list.get())
         .map_err(|why| ReplyError::Failures { name: name.to_owned(), why })?;
     let check = |ItemIdentifier { partition, offset }| match partition == name && known.contains(&offset) {
         true => Ok(offset),

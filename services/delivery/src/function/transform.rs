@@ -187,7 +187,7 @@ impl Transform {
         mut options: Options,
     ) -> Result<Transform, SettingError> {
         let stream = |arn: String| match arn.split_once(":stream/") {
-            Some((_, topic)) => Ok(Stream::new(topic, Some(arn.clone()))),
+            Some((_, topic)) => Ok(Stream::new(topic, arn.clone())),
             None => Err(SettingError::invalid("stream.arn", "must end with :stream/TOPIC")),
         };
         let transform = Transform {

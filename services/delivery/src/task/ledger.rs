@@ -175,7 +175,7 @@ pub(super) struct Stop {
 }
 
 /// Two such reasons fit the metadata of an offset beside the largest header.
-pub(super) fn short_reason(reason: &str) -> String {
+pub(crate) fn short_reason(reason: &str) -> String {
     reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " ")
 }
 
