@@ -77,7 +77,7 @@ impl Tables {
         let mut writes = Vec::new();
         for part in parts {
             if part.rejections.is_none() {
-                let table = self.open.remove_entry(&part.fields);
+                let table = self.open.remove(&part.fields);
                 writes.push(self.task.in_turn(Box::pin(write_part(&self.task, part, table))));
             }
         }
@@ -141,18 +141,15 @@ impl Tables {
 async fn write_part(
     task: &Shared,
     part: &mut Part,
-    table: Option<(Fields, Table)>,
+    table: Option<Table>,
 ) -> (Result<(), Failure>, Option<(Fields, Table)>) {
-    let opened =
-        || open(task, &part.batch.plan.topic, &part.fields).map(|it| (part.fields.clone(), Table::new(it)));
-    let (fields, mut table) = match table.map_or_else(opened, Ok) {
-        Ok(opened) => opened,
+    let Part { fields, batch, rejections } = part;
+    let mut table = match table.map_or_else(|| open(task, &batch.plan.topic, fields).map(Table::new), Ok) {
+        Ok(table) => table,
         Err(failure) => return (Err(failure), None),
     };
-    let result =
-        table.destination.write(&part.batch).await.map(|rejections| part.rejections = Some(rejections));
-    let label =
-        || task.routes.as_ref().filter(|_| !fields.is_empty())?.label(&part.batch.plan.topic, &fields);
+    let result = table.destination.write(batch).await.map(|found| *rejections = Some(found));
+    let label = || task.routes.as_ref().filter(|_| !fields.is_empty())?.label(&batch.plan.topic, fields);
     let result = result.map_err(|failure| match label() {
         Some(name) => TaskError::from(failure).after(&format!("table {name}")).into(),
         None => failure,
@@ -168,5 +165,5 @@ async fn write_part(
         table.permit = Arc::clone(&task.open_tables).try_acquire_owned().ok();
     }
     let stays_open = fields.is_empty() || table.permit.is_some();
-    (result, stays_open.then_some((fields, table)))
+    (result, stays_open.then(|| (fields.clone(), table)))
 }

@@ -9,6 +9,7 @@ use crate::task::journal::{CommitError, Session};
 use crate::task::lanes::{Lanes, Scope};
 use crate::task::ledger::{Header, Progress};
 use crate::task::letters::{self, Letter};
+use crate::task::shared::Shared;
 use crate::task::{TaskError, describe};
 
 /// How often all offsets are committed again, so that they do not expire.
@@ -101,15 +102,8 @@ impl Runner {
         };
         if is_alone {
             let transaction = session.begin().await?;
-            match letters::send(
-                &self.task.kafka,
-                &transaction.producer,
-                &self.task.definition,
-                letters,
-                bytes_max,
-            )
-            .await
-            {
+            let Shared { kafka, definition, .. } = &*self.task;
+            match letters::send(kafka, &transaction.producer, definition, letters, bytes_max).await {
                 Ok(()) => transaction.commit(positions).await?,
                 failed => transaction.end(failed)?,
             }

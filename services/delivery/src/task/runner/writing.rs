@@ -161,10 +161,7 @@ impl Runner {
         while let Err(failure) = self.tables.write(parts).await {
             match failure {
                 // With several tables, the others would get those records twice.
-                Failure::Behind(text, offsets) if !is_sparse => {
-                    self.go_back(&offsets).await?;
-                    return Err(TaskError::Unavailable(text));
-                }
+                Failure::Behind(text, offsets) if !is_sparse => return self.go_back(text, &offsets).await,
                 failure => self.wait_with_batch(failure).await?,
             }
         }
@@ -178,10 +175,7 @@ impl Runner {
         }
         let next = self.open_plan(&mut self.stored.clone(), 0);
         match self.tables.check(next).await {
-            Err(Failure::Behind(text, offsets)) => {
-                self.go_back(&offsets).await?;
-                return Err(TaskError::Unavailable(text));
-            }
+            Err(Failure::Behind(text, offsets)) => return self.go_back(text, &offsets).await,
             Err(failure @ Failure::Refused(_)) => {
                 self.status.send_modify(|it| it.maintenance_error = Some(failure))
             }
@@ -190,14 +184,15 @@ impl Runner {
         Ok(())
     }
 
-    /// A partition that `offsets` lacks was added after them.
-    async fn go_back(&mut self, offsets: &BTreeMap<i32, i64>) -> Result<(), TaskError> {
+    /// Always fails, so that the runner reads from `offsets`. A partition that they lack was added after them.
+    async fn go_back(&mut self, reason: String, offsets: &BTreeMap<i32, i64>) -> Result<(), TaskError> {
         let mut next = Progress { stops: BTreeMap::new(), ..self.stored.clone() };
         next.drop_plan(&self.task.kafka);
         for (partition, offset) in &mut next.offsets {
             *offset = offsets.get(partition).map_or(0, |stored| (*stored).clamp(0, *offset));
         }
-        self.commit(next, &[]).await
+        self.commit(next, &[]).await?;
+        Err(TaskError::Unavailable(reason))
     }
 
     async fn commit_result(
@@ -214,13 +209,9 @@ impl Runner {
             let record = &pending.records[*index];
             let errors =
                 if pending.failure(record).is_some() { &mut of_transform } else { &mut of_destination };
-            errors.push((pending.original(record), reason));
-            let mut letter = Letter::new(
-                &plan.topic,
-                protocol::Uuid(next.header.topic_id),
-                pending.original(record),
-                reason,
-            );
+            let original = pending.original(record);
+            errors.push((original, reason));
+            let mut letter = Letter::new(&plan.topic, protocol::Uuid(next.header.topic_id), original, reason);
             letter.rows = rows.as_ref();
             letters.push(letter);
         }
