@@ -133,15 +133,26 @@ pub(super) async fn send(
             .cloned()
             .chain(rows.map(|rows| (ROWS_HEADER.to_owned(), Some(rows.to_string().into()))))
             .chain(own);
-        let headers: Vec<_> = headers.map(|(key, value)| RecordHeader { key: key.into(), value }).collect();
-        let letter = NewRecord {
+        let letter = Record {
+            partition: origin.partition % partitions.max(1),
             timestamp_ms: kafka.host.clock().wall_ms(),
-            key: record.key.as_deref().filter(|_| is_whole),
-            value: record.value.as_deref().filter(|_| is_whole),
-            headers: &headers,
+            key: record.key.clone().filter(|_| is_whole),
+            value: record.value.clone().filter(|_| is_whole),
+            headers: headers.collect(),
+            ..Record::default()
         };
-        producer.send(&topic, origin.partition % partitions.max(1), letter).await?;
+        produce(producer, &topic, letter).await?;
     }
+    Ok(())
+}
+
+/// Queues one letter for its partition.
+pub(super) async fn produce(producer: &Producer, topic: &Str, letter: Record) -> Result<(), TaskError> {
+    let Record { partition, timestamp_ms, key, value, headers, .. } = letter;
+    let headers: Vec<_> =
+        headers.into_iter().map(|(key, value)| RecordHeader { key: key.into(), value }).collect();
+    let record = NewRecord { timestamp_ms, key: key.as_deref(), value: value.as_deref(), headers: &headers };
+    producer.send(topic, partition, record).await?;
     Ok(())
 }
 
@@ -213,8 +224,8 @@ pub(super) async fn restore(
     if topic_id != origin.topic_id || origin.partition >= partitions {
         return Ok(Restored::Deleted(origin));
     }
-    let mut source = Source::new(kafka, &topic, topic_id, 0);
-    source.assign(origin.partition, origin.offset, Some(origin.offset + 1));
+    let mut source =
+        Source::of_range(kafka, (&topic, topic_id), origin.partition, origin.offset..origin.offset + 1);
     let mut records = source.read_some(1, usize::MAX).await?.records;
     if letter.part().is_some() {
         let unpacking = if of.unpacking.is_on() { &of.unpacking } else { &Unpacking::of_aggregates() };

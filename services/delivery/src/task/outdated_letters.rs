@@ -3,12 +3,9 @@
 //! An offset dismisses all letters before it, so those that must keep waiting are written again in its transaction.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use client::consumer::Connections;
-use client::producer::{NewRecord, Producer};
 use protocol::Uuid;
-use protocol::batch::RecordHeader;
 use wire::client::{EARLIEST, LATEST};
 
 use super::journal::Journal;
@@ -49,14 +46,14 @@ impl OutdatedLetters<'_> {
         }
         for (partition, end) in ends {
             let start = next.offsets[&partition];
-            let end = self.end_of_outdated(self.source(topic_id, partition, start..end)).await?;
-            let mut source = self.source(topic_id, partition, start..end);
+            let up_to = |end| Source::of_range(self.kafka, (&input.topic, topic_id), partition, start..end);
+            let mut source = up_to(self.end_of_outdated(up_to(end)).await?);
             while !source.is_finished() {
                 let read = source.read_some(usize::MAX, STEP_BYTES).await?;
                 let transaction = session.begin().await?;
-                for letter in &read.records {
-                    if self.is_outdated(letter) == Some(false) {
-                        self.copy(&transaction.producer, letter).await?;
+                for letter in read.records {
+                    if self.is_outdated(&letter) == Some(false) {
+                        letters::produce(&transaction.producer, &input.topic.as_str().into(), letter).await?;
                     }
                 }
                 next.offsets.extend(read.ends);
@@ -64,14 +61,6 @@ impl OutdatedLetters<'_> {
             }
         }
         Ok(())
-    }
-
-    fn source(&self, topic_id: Uuid, partition: i32, offsets: Range<i64>) -> Source {
-        let mut source = Source::new(self.kafka, &self.definition.dead_letter_topic, topic_id, 0);
-        if !offsets.is_empty() {
-            source.assign(partition, offsets.start, Some(offsets.end));
-        }
-        source
     }
 
     /// None if the letter is not one of this delivery.
@@ -93,22 +82,5 @@ impl OutdatedLetters<'_> {
                 letters.iter().rfind(|it| self.is_outdated(it) == Some(true)).map_or(end, |it| it.offset + 1);
         }
         Ok(end)
-    }
-
-    async fn copy(&self, producer: &Producer, letter: &Record) -> Result<(), TaskError> {
-        let headers: Vec<_> = letter
-            .headers
-            .iter()
-            .cloned()
-            .map(|(key, value)| RecordHeader { key: key.into(), value })
-            .collect();
-        let copy = NewRecord {
-            timestamp_ms: letter.timestamp_ms,
-            key: letter.key.as_deref(),
-            value: letter.value.as_deref(),
-            headers: &headers,
-        };
-        producer.send(&self.definition.dead_letter_topic.as_str().into(), letter.partition, copy).await?;
-        Ok(())
     }
 }

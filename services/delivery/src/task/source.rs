@@ -132,6 +132,20 @@ impl Source {
         Source::with(Feed::Own(Box::new(consumer)), kafka, topic, topic_id)
     }
 
+    /// For `read_some` of these offsets.
+    pub(super) fn of_range(
+        kafka: &Connections,
+        (topic, topic_id): (&str, Uuid),
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> Source {
+        let mut source = Source::new(kafka, topic, topic_id, 0);
+        if !offsets.is_empty() {
+            source.assign(partition, offsets.start, Some(offsets.end));
+        }
+        source
+    }
+
     /// For short reads of stored records. A partition that is assigned again does not wait for a long fetch.
     pub(super) fn in_steps(kafka: &Connections, topic: &str, topic_id: Uuid, step_bytes: usize) -> Source {
         let options = ConsumerOptions {
@@ -333,9 +347,11 @@ impl Source {
         let mut collected = Collected::default();
         while !self.is_finished() && collected.records.len() < count && collected.bytes < bytes_max {
             let until = self.kafka.host.clock().now() + READ_TIMEOUT;
-            if !self.read(&mut collected, bytes_max, until).await? {
+            let Some(event) = self.next_event(until).await? else {
                 return Err(TaskError::Unavailable(format!("reading topic {} timed out", self.topic.0)));
-            }
+            };
+            self.check_topic()?;
+            self.apply(event, &mut collected, bytes_max)?;
             self.error().map_or(Ok(()), Err)?;
         }
         Ok(collected)
@@ -352,18 +368,6 @@ impl Source {
     /// Whether all partitions have reached their limits.
     pub(super) fn is_finished(&self) -> bool {
         self.positions.is_empty()
-    }
-
-    /// Handles at most one event. Returns false if there was none until the deadline.
-    async fn read(
-        &mut self,
-        into: &mut Collected,
-        bytes_max: usize,
-        until: Instant,
-    ) -> Result<bool, TaskError> {
-        let Some(event) = self.next_event(until).await? else { return Ok(false) };
-        self.check_topic()?;
-        self.apply(event, into, bytes_max).map(|()| true)
     }
 
     /// None at the deadline. An error concerns the group. Cancellation is safe, as for `Consumer::poll`.

@@ -104,8 +104,8 @@ impl Staging {
         if topic_id.0 != staged.topic_id {
             return Ok(None);
         }
-        let (mut source, mut bytes) = (Source::new(&self.kafka, &self.topic, topic_id, 0), Vec::new());
-        source.assign(0, staged.offsets.start, Some(staged.offsets.end));
+        let mut source = Source::of_range(&self.kafka, (&self.topic, topic_id), 0, staged.offsets.clone());
+        let mut bytes = Vec::new();
         while !source.is_finished() {
             for Record { key, value, .. } in source.read_some(1, PIECE_BYTES).await?.records {
                 if key.is_some_and(|key| key.starts_with(self.key_prefix.as_bytes())) {

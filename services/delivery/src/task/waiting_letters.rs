@@ -117,8 +117,8 @@ impl Counter {
                 *offsets = start..start;
                 *count = 0;
             }
-            let mut source = Source::new(&task.kafka, &input.topic, self.topic_id, 0);
-            source.assign(partition, offsets.end, Some(end));
+            let mut source =
+                Source::of_range(&task.kafka, (&input.topic, self.topic_id), partition, offsets.end..end);
             while offsets.end < end && read_bytes < ROUND_BYTES_MAX {
                 let read = source.read_some(usize::MAX, STEP_BYTES).await?;
                 *count += read.records.iter().filter_map(|it| letters::topic_of(&task.definition, it)).count()

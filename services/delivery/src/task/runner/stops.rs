@@ -84,9 +84,8 @@ impl Runner {
         if !is_alone {
             return self.retry_in_order(partition).await;
         }
-        let mut source =
-            Source::new(&self.task.kafka, &self.input.topic, Uuid(self.stored.header.topic_id), 0);
-        source.assign(partition, offset, Some(offset + 1));
+        let topic = (self.input.topic.as_str(), Uuid(self.stored.header.topic_id));
+        let mut source = Source::of_range(&self.task.kafka, topic, partition, offset..offset + 1);
         let read = self.task.in_turn(Box::pin(async move { source.read_some(1, usize::MAX).await })).await;
         // If the partition is unavailable, the others get their turn.
         self.retry_at.insert(partition, self.now() + WAIT_MAX);
