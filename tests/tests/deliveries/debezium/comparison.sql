@@ -1,4 +1,4 @@
--- Compares a copy with its source, by the mapping of types in docs/guides/delivery-changes.md.
+-- Compares a copy with its source, by the mapping of types in docs/reference/destinations.md.
 
 -- A value of the source or of a copy, as the source's type prints it, without what Debezium drops.
 CREATE FUNCTION workload.normal(value text, type text) RETURNS text STRICT LANGUAGE plpgsql AS $$

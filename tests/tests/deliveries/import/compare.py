@@ -49,7 +49,7 @@ class Case:
     topic: str
     records: Callable[[int], list[records.Record]]
     settings: Json
-    # The columns whose values differ in a new table and in Connect's, as docs/guides/delivery-import.md explains.
+    # The columns whose values differ in a new table and in Connect's, as docs/reference/connect-import.md explains.
     differences: str
     later_differences: str
 
