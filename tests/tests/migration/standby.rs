@@ -225,8 +225,9 @@ fn deliveries_run_only_in_the_primary_and_continue_after_each_promotion() {
 fn secrets_need_a_permission_and_tls() {
     let [east, west] = ["cluster.id=east", "cluster.id=west"].map(|id| Secured::start(1, &[id, SMALL[0]]));
     let run = |site: &Secured, line: &str| site.admin(&line.split(' ').collect::<Vec<_>>(), "");
-    let manual = include_str!("../../../docs/guides/standby-objects.md").replace('\'', "");
-    let grants: Vec<_> = manual.lines().filter(|it| it.starts_with("weir acl")).map(|it| &it[5..]).collect();
+    let manual = include_str!("../../../docs/guides/standby.md").replace('\'', "");
+    let for_link = "weir acl add --allow-principal User:link ";
+    let grants: Vec<_> = manual.lines().filter(|it| it.starts_with(for_link)).map(|it| &it[5..]).collect();
     let (for_secrets, others) = grants.split_last().unwrap();
     for grant in others {
         run(&east, grant).out();

@@ -137,8 +137,8 @@ fn the_runbook_of_a_pair_leads_through_a_failover_and_back() {
     }
     let mut sites = Sites::start_apart(&[]);
     let command = |name: &str| line(STANDBY, &format!("weir -b west:9092 mirror {name}"));
-    create_user(&sites, 0, "link", &["guides/standby-objects.md"]);
-    (0..2).for_each(|site| create_user(&sites, site, "operator", &[STANDBY, "guides/standby-records.md"]));
+    create_user(&sites, 0, "link", &[STANDBY]);
+    (0..2).for_each(|site| create_user(&sites, site, "operator", &[STANDBY]));
     sites.create_topic(TOPIC);
     let mut applications = start_application(&sites);
     let west = Terminal::of(&sites, 1, "operator");
@@ -162,7 +162,7 @@ fn the_runbook_of_a_pair_leads_through_a_failover_and_back() {
 
     let count = sites.records(0, TOPIC).len();
     for command in ["dr  ", "dr --records", "dr --execute"] {
-        east.run(&line("guides/standby-records.md", &format!("weir mirror replay {command}")));
+        east.run(&line(STANDBY, &format!("weir mirror replay {command}")));
     }
     assert!(!saved.is_empty() && sites.records(0, TOPIC).len() == count + saved.len());
 }
