@@ -8,7 +8,7 @@ RELEASE_BINARY = $(shell realpath -m "$(or $(WEIR_BINARY),target/release/weir)")
 WITH_RELEASE = WEIR_BINARY="$(RELEASE_BINARY)"
 
 ##@ Build and run
-.PHONY: help help-all run demo quick build build-arm64 deps install package package-profiled clean-data
+.PHONY: help help-all run demo quick build build-arm64 deps install package package-profiled publish publish-deps clean-data
 
 help: ## list the usual targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.* ## /  \1\t/p' Makefile | expand -t 23
@@ -46,6 +46,13 @@ package-profiled: test-deps ### like package, with profile-guided optimisation; 
 	tools/package/profiled_build.sh
 	WEIR_BINARY="$(CURDIR)/target/profiled/release/weir" tests/run.sh --profile long release::package:: release::ephemeral::
 	WEIR_BINARY="$(CURDIR)/target/profiled/release/weir" tools/package/package.sh
+
+publish-deps: ### install what `make publish` and the packages for arm64 need, apart from gh and helm
+	@tools/deps.sh publish
+	rustup target add aarch64-unknown-linux-gnu
+
+publish: ### publish target/package as the release TAG; the workflow for tags calls it
+	tools/package/publish.sh
 
 clean-data: ## delete the data of `make run`
 	rm -rf weir-data

@@ -10,10 +10,10 @@ FROM ?= a5a8a259
 LONG_TESTS = $(WITH_RELEASE) tests/run.sh --profile long
 SUITES ?= all-processes all-seeds speed-limits rustdoc examples extremes faults balancer alerts steering frameworks deliveries functions aws \
   console mirror-long standby differential-random upgrade life sim properties transaction-search bench scale fuzz k8s images \
-  arm64 kernel-tls
+  publishing arm64 kernel-tls
 
 ##@ Long suites
-.PHONY: all-processes all-seeds speed-limits rustdoc examples life sim properties extremes transaction-search fuzz faults balancer alerts steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images arm64 kernel-tls
+.PHONY: all-processes all-seeds speed-limits rustdoc examples life sim properties extremes transaction-search fuzz faults balancer alerts steering frameworks deliveries functions aws console mirror-long standby upgrade differential-random k8s images publishing arm64 kernel-tls
 
 all-processes: build test-deps ## run the tests with processes on the optimized binary, also those that `make test` leaves out
 	$(LONG_TESTS) -E 'binary(processes) | binary(measurements) | binary(destinations)'
@@ -112,6 +112,11 @@ k8s: build test-deps target/released/18b91f74/weir ## test the chart on a real K
 images: package test-deps ## run the images and the steps of Testcontainers on the containerd of `make k8s` (needs root)
 	@tests/k8s/tools.sh cluster
 	tests/k8s/images.sh
+
+publishing: build ## lint the release workflow, and publish the packages to a registry on loopback
+	@tools/deps.sh publish
+	@tests/k8s/tools.sh chart
+	$(WITH_RELEASE) tests/publishing.sh
 
 arm64: build build-arm64 test-deps ## test the protocol and storage on emulated arm64, and move data between the architectures
 	tests/arm64.sh crates

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the system packages that the build needs, if they are missing. `deps.sh arm64` adds those of a cross build.
+# Installs the system packages that the build needs, if they are missing. `deps.sh arm64` adds those of a cross build,
+# and `deps.sh publish` those that push images.
 set -euo pipefail
 
 say() { echo "deps: $*" >&2; }
@@ -21,6 +22,7 @@ system_packages() {
     command -v aarch64-linux-gnu-g++ >/dev/null || want+=(g++-aarch64-linux-gnu)
     command -v qemu-aarch64 >/dev/null || want+=(qemu-user)
   fi
+  [ "${1:-}" != publish ] || command -v skopeo >/dev/null || want+=(skopeo)
   [ "${#want[@]}" = 0 ] && return
   command -v apt-get >/dev/null || { say "please install: ${want[*]} (this is not Debian or Ubuntu)"; exit 1; }
   say "installing ${want[*]} for the build"
