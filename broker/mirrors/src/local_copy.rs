@@ -367,17 +367,17 @@ mod tests {
 
     use host::sim::World;
     use protocol::batch::{BatchBuilder, BatchOptions};
-    use storage::LogFiles;
+    use storage::{CleaningLags, CleaningRules, CleaningStep, LogFiles};
 
     use super::*;
 
-    fn open(fs: &Fs, cleaned_to: i64) -> Log {
+    fn open(fs: &Fs) -> Log {
         let files = LogFiles {
             dir: Path::new("/d/t-0").to_owned(),
             topic_id: None,
-            recovery_point: cleaned_to,
+            recovery_point: 0,
             log_start_offset: 0,
-            cleaned_to,
+            cleaned_to: 0,
             high_watermark: 0,
             is_foreign: false,
             clean: false,
@@ -392,13 +392,13 @@ mod tests {
         let job = move |fs: &Fs| {
             // Each batch begins a segment.
             let config = LogConfig { segment_bytes: 1, ..LogConfig::default() };
-            let mut log = open(fs, 0);
+            let mut log = open(fs);
             for &(base, count, epoch) in batches {
                 let (base_offset, leader_epoch) = (Offset(base), LeaderEpoch(epoch));
                 let mut batch =
                     BatchBuilder::new(BatchOptions { base_offset, leader_epoch, ..Default::default() });
                 for _ in 0..count {
-                    batch.append(7, None, Some(b"v"), &[]);
+                    batch.append(7, Some(b"k"), Some(b"v"), &[]);
                 }
                 log.append_copied(fs, batch.finish().to_bytes(), 0, &config).expect("appended");
             }
@@ -406,6 +406,29 @@ mod tests {
         };
         let run = async move { host.disk(Path::new("/d")).run(job).await.expect("a disk") };
         world.block_on(std::time::Duration::from_secs(60), run).expect("it ends");
+    }
+
+    fn compact(fs: &Fs, log: &mut Log) {
+        log.flush(fs).expect("flushed");
+        log.set_high_watermark(log.log_end_offset());
+        let found = log.cleanable(fs, CleaningLags { min_ms: 0, max_ms: i64::MAX }, 0).expect("found");
+        let rules = CleaningRules {
+            delete_retention_ms: 0,
+            segment_bytes: 1 << 20,
+            index_interval_bytes: 4096,
+            record_bytes_max: 1 << 20,
+            buffer_bytes: 1 << 20,
+            secret: (1, 2),
+            ignores_delete_horizons: false,
+        };
+        let mut cleaning = log.begin_cleaning(fs, &found, rules, 0).expect("begun");
+        loop {
+            match cleaning.step(fs, 1 << 20).expect("a step") {
+                CleaningStep::Again => {}
+                CleaningStep::Cleaned(segment) => assert!(log.take_cleaned(fs, &segment).expect("swapped")),
+                CleaningStep::Done(end) => return log.finish_cleaning(fs, end).expect("finished"),
+            }
+        }
     }
 
     #[test]
@@ -419,19 +442,15 @@ mod tests {
 
     #[test]
     fn a_log_that_was_cut_after_a_gap_gets_one_batch_at_its_end() {
-        with_log(&[(0, 20, 0), (20, 11, 0), (31, 5, 0)], |fs, log| {
+        with_log(&[(0, 20, 0), (20, 11, 0), (31, 5, 0), (36, 1, 0)], |fs, log| {
             let end_after = |log: &mut Log| {
                 end_with_batch(fs, log, LeaderEpoch(1), 0, &LogConfig::default()).expect("appended");
                 log.log_end_offset().0
             };
-            assert_eq!(end_after(log), 36);
+            compact(fs, log);
+            assert_eq!(end_after(log), 37);
             log.truncate_to(fs, Offset(32), Authority::Operator).expect("cut");
-            // As if compaction had removed all records of the second segment.
-            let file = |suffix: &str| log.dir().join(format!("{:020}.{suffix}", 20));
-            for suffix in ["log", "index", "timeindex"] {
-                fs.atomic_write(&file(suffix), &[]).expect("written");
-            }
-            let log = &mut open(fs, 31);
+            assert_eq!(log.log_end_offset().0, 31);
             assert_eq!([end_after(log), end_after(log)], [32, 32]);
         });
     }
