@@ -16,6 +16,8 @@ pub enum Form {
     Nanoseconds,
     /// A string and bytes have the same encoding.
     Text,
+    /// A boolean that is encoded as the integer 0 or 1.
+    Flag,
 }
 
 /// Fields in `key` stay as they are, so that no two keys become equal.
@@ -96,6 +98,7 @@ fn converted(value: &Value<'_>, form: Form, kind: &Type) -> Option<Value<'static
         {
             Some(Value::Long(micros / unit_micros))
         }
+        (Form::Flag, Value::Boolean(flag), _) if is_number => Some(Value::Long((*flag).into())),
         (Form::Text, Value::Bytes(bytes), Type::String) => {
             Some(Value::String(str::from_utf8(bytes).ok()?.to_owned().into()))
         }

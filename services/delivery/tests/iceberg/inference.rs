@@ -197,11 +197,12 @@ fn another_writer_a_schema_a_partition_or_the_setting_makes_a_type_final() {
 fn a_changed_schema_has_one_result_wherever_batches_end() {
     const LOCAL: &str = "io.debezium.time.Timestamp";
     const ZONED: &str = "org.apache.kafka.connect.data.Timestamp";
-    for (names, rejected) in [
-        ([LOCAL, ZONED], 0),
-        ([ZONED, LOCAL], 0),
-        (["io.debezium.time.Date", ZONED], 0),
-        ([ZONED, "io.debezium.time.Time"], 1),
+    const STORED: &str = r#""1970-01-01T00:00:00Z" 1"#;
+    for (names, second) in [
+        ([LOCAL, ZONED], STORED),
+        ([ZONED, LOCAL], STORED),
+        (["io.debezium.time.Date", ZONED], STORED),
+        ([ZONED, "io.debezium.time.Time"], r#"null 1 {"v":"00:00:00"}"#),
     ] {
         let records = [0, 1].map(|id| {
             let value = json!({"schema": {"fields": [{"field": "v", "name": names[id]}]}, "payload": {"id": id, "v": 0}});
@@ -209,9 +210,7 @@ fn a_changed_schema_has_one_result_wherever_batches_end() {
         });
         let outcome = deliver(&COPY, &records, 1);
         assert_eq!(outcome, deliver(&COPY, &records, 2));
-        assert_eq!(
-            outcome.rows,
-            [r#""1970-01-01T00:00:00Z" 0"#, r#""1970-01-01T00:00:00Z" 1"#][..2 - rejected]
-        );
+        let overflow = if second == STORED { "" } else { " null" };
+        assert_eq!(outcome.rows, [&format!(r#""1970-01-01T00:00:00Z" 0{overflow}"#), second]);
     }
 }

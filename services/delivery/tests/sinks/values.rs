@@ -50,7 +50,7 @@ const AVRO: [&[Version]; 6] = [
     ],
 ];
 const PROTOBUF: [&[Version]; 4] = [
-    &[("int32", b"\x10\x07", || json!(7)), ("bool", b"\x10\x01", || json!(true))],
+    &[("int32", b"\x10\x07", || json!(7)), ("bool", b"\x10\x01", || json!(1))],
     &[
         ("google.protobuf.Timestamp", b"\x12\x0b\x08\x80\xe2\xcf\xaa\x06\x10\x95\x9a\xef\x3a", || {
             json!(format!("{SECOND}.123456"))

@@ -49,6 +49,7 @@ fn form(types: &Types, field: &Field) -> Form {
         |id| matches!(types.message(id).well_known, Some(WellKnown::Timestamp | WellKnown::TimeOfDay));
     match types.map_fields(field).map_or(field.kind, |(_, value)| value.kind) {
         Kind::String | Kind::Bytes => Form::Text,
+        Kind::Bool => Form::Flag,
         Kind::Message(id) if is_time(id) => Form::Nanoseconds,
         _ => Form::Plain,
     }
