@@ -113,6 +113,14 @@ fn the_variables_for_services_open_the_registry_and_allow_a_directory() {
 }
 
 #[test]
+fn the_check_of_kafka_variables_prints_what_the_page_shows() {
+    let Some(mut shell) = Shell::start() else { return };
+    let steps = page::section("containers.md", "Replace a Kafka image").unwrap();
+    assert!(steps.iter().any(|step| step.output.is_some()), "the section shows no output");
+    steps.iter().for_each(|step| shell.check(step));
+}
+
+#[test]
 fn the_compose_file_starts_a_replicated_cluster() {
     let Some(mut shell) = Shell::start() else { return };
     let services = services();
