@@ -90,7 +90,7 @@ debian() {
 chart() {
   local to=$work/chart/weir file=$out/weir-$version-chart.tgz
   mkdir -p "$to"
-  cp -r "$root"/helm/{Chart.yaml,README.md,values.yaml,values.schema.json,files,templates} "$to"
+  cp -r "$root"/helm/{Chart.yaml,README.md,SERVICES.md,values.yaml,values.schema.json,files,templates} "$to"
   pack "$work/chart" weir | gzip -n > "$file"
   echo "$file"
 }

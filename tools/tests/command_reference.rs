@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 # Commands
 
 This page lists every `weir` command with its arguments and options. `weir COMMAND --help` prints the same
-descriptions, and `weir --version` prints the version. See also the [rules of all commands](../guides/command-line.md),
+descriptions, and `weir --version` prints the version. See also the [rules of all commands](command-line.md),
 the [settings](settings.md) of a node and the [index](../README.md) of the manual.
 
 <!-- Generated from tools/src/cli by `make settings`. Do not edit. -->

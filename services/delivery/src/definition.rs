@@ -24,7 +24,7 @@ settings! { SETTINGS;
     TOPIC: Text = Text, "topic", Output, "The topic to read.";
     TOPIC_PATTERN: Text = Text, "topic.pattern", Operation,
         "In place of `topic`: a regular expression for the whole name of \
-         [several topics](../guides/delivery-topics.md).";
+         [several topics](../guides/deliveries.md#first-steps-with-many-topics).";
     TO: Text = Text, "to", Output, "The URL of the destination.";
     FROM: Text = Text, "from" = "latest", Operation,
         "Where a new or reset delivery starts: `earliest`, `latest`, a time, an offset, `last:10`, or \

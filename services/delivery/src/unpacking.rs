@@ -13,7 +13,7 @@ use crate::options::{Flag, Options, SettingError, Text, settings};
 
 settings! { SETTINGS;
     KPL: Flag = Flag, "kpl.unpack", Output,
-        "Replaces each [KPL aggregate](../guides/kinesis.md#streams-and-topics) with its records. Not for tables, \
+        "Replaces each [KPL aggregate](services.md#streams-and-topics) with its records. Not for tables, \
          upserts, `on.reject=stop`, or a `jq` with several outputs.";
     SPLIT: Text = Text, "split", Output,
         "`json` makes a record of each JSON document in a value, and `base64:DELIMITER` of each part between these \

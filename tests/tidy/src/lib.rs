@@ -456,7 +456,7 @@ fn pages_dashboards_and_alerts_name_metrics_that_exist() {
     names.extend(modules.map(|entry| read(&entry.unwrap().path())));
     names += &read(&root().join("services/delivery/src/service/metrics.rs"));
     names += &read(&root().join("services/balancer/src/metrics.rs"));
-    let mut files = ["docs/operating/monitoring.md", "docs/operating/lag.md", "helm/files/alerts.yaml"]
+    let mut files = ["docs/operating/monitoring.md", "docs/reference/metrics.md", "helm/files/alerts.yaml"]
         .map(|file| root().join(file))
         .to_vec();
     let dashboards = std::fs::read_dir(root().join("helm/files/dashboards")).unwrap();

@@ -50,12 +50,12 @@ settings! { SETTINGS;
     NULL_ARRAYS: Choice<NullArrays> =
         Choice(&[("check", NullArrays::Check), ("keep", NullArrays::Keep), ("store", NullArrays::Store)]),
         "null.arrays", Output,
-        "For the [arrays that Debezium can erase](../guides/delivery-changes.md#large-arrays). Default: `check` with \
+        "For the [arrays that Debezium can erase](destinations.md#large-arrays). Default: `check` with \
          `defaults=0.3`, else `store`.";
     DECIMAL_FORMAT: Choice<Decimals> =
         Choice(&[("auto", Decimals::Auto), ("text", Decimals::Text), ("base64", Decimals::Base64)]),
         "decimal.format", Output,
-        "What a string for a decimal column contains [without a schema](../guides/delivery-changes.md#without-schemas). \
+        "What a string for a decimal column contains [without a schema](destinations.md#events-without-schemas). \
          Default: `auto` with `mode=debezium` and `defaults=0.3`, else `text`.";
 }
 

@@ -33,7 +33,7 @@ settings! { SETTINGS;
         Choice(&[("all", Framing::KeysAndValues), ("values", Framing::Values), ("none", Framing::None)]),
         "schemas" = "all", Output, "The parts of a record that may have a schema id. Other binary data can look like one.";
     SUBJECT: Text = Text, "schema.subject", Output,
-        "The subject whose latest version gives [plain JSON its columns](../guides/delivery-changes.md#schemas-for-plain-json). \
+        "The subject whose latest version gives [plain JSON its columns](destinations.md#schemas-for-plain-json). \
          It may contain `!{topic}`.";
     REGISTRY_URL: Text = Text, "schema.registry.url", Operation,
         "The URLs of another schema registry than the built-in one, with commas.";
@@ -42,14 +42,14 @@ settings! { SETTINGS;
     CONNECT_TYPES: Choice<Mapping> =
         Choice(&[("all", Mapping::All), ("kafka", Mapping::Kafka), ("basic", Mapping::Basic)]),
         "connect.types", Output,
-        "Which [types of Kafka Connect and Debezium](../guides/delivery-changes.md#types) are decoded. Default: `all` \
+        "Which [types of Kafka Connect and Debezium](destinations.md#cdc-types) are decoded. Default: `all` \
          with `defaults=0.3`, else `basic`.";
     KEY_FORMAT: Choice<KeyFormat> =
         Choice(&[("auto", KeyFormat::Auto), ("text", KeyFormat::Text), ("integer", KeyFormat::Integer)]),
         "key.format" = "auto", Output,
         "`auto` reads schema ids and JSON objects, `text` does not, and `integer` reads Java's binary integers.";
     METADATA: Text = Text, "metadata.columns", Output,
-        "[Columns](../guides/delivery-changes.md#metadata-columns) for the key, topic, partition, offset, timestamp \
+        "[Columns](destinations.md#metadata-columns) for the key, topic, partition, offset, timestamp \
          and headers.";
 }
 

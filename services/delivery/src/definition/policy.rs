@@ -8,7 +8,7 @@ const RETRY_TIME_BEFORE_STOP: Duration = Duration::from_secs(30);
 
 settings! { SETTINGS;
     ON_REJECT: Choice<bool> = Choice(&[("dead-letter", false), ("stop", true)]), "on.reject", Output,
-        "What follows a [rejection](../guides/delivery-rejections.md). The default is `stop` for upserts and Debezium \
+        "What follows a [rejection](../guides/deliveries.md#rejected-records). The default is `stop` for upserts and Debezium \
          with `defaults=0.3`, and otherwise `dead-letter`.";
     RETRY_TIME: Seconds = Seconds(0..=86_400), "reject.retry.time", Output,
         "How long a rejected record is retried before that. The default is `30s` before a stop, and `0s` before a dead \

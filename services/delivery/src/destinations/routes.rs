@@ -18,7 +18,7 @@ use crate::options::{Number, SettingError, settings};
 
 settings! { SETTINGS;
     TABLES_MAX: Number = Number(0..=400), "tables.max" = "300", Output,
-        "How many [tables or indexes a field may name](../guides/delivery-topics.md#tables-from-a-field), for each topic \
+        "How many [tables or indexes a field may name](destinations.md#tables-from-a-field), for each topic \
          and task. 0 permits any number.";
 }
 

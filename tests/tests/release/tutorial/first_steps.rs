@@ -1,39 +1,51 @@
-//! Runs the sections "First steps" of the guides on one node, so that their names cannot collide.
+//! Runs the manual's sections whose heading begins with "First steps" on one node, so that their names cannot collide.
 
 use std::process::Command;
 
 use tests::process::{root, runtimes};
 
-use super::page::{self, Step};
+use super::page;
 use super::shell::Shell;
 
-/// The guides that need PostgreSQL, OpenSearch or ClickHouse.
-const WITH_SERVERS: [&str; 3] = ["delivery-clickhouse.md", "delivery-databases.md", "delivery-opensearch.md"];
+/// A section needs the server that its heading names.
+const SERVERS: [&str; 3] = ["ClickHouse", "OpenSearch", "PostgreSQL"];
+const FIRST_STEPS: &str = "First steps";
+const STANDBY: &str = "../guides/standby.md";
 
-fn first_steps(guide: &str) -> Vec<Step> {
-    page::section(&format!("../guides/{guide}"), "First steps")
-        .unwrap_or_else(|| panic!("{guide} has no first steps"))
+/// Each has the name of its page, and its heading.
+fn sections() -> Vec<(String, String)> {
+    let mut sections = Vec::new();
+    for directory in ["guides", "operating", "reference"] {
+        let entries = std::fs::read_dir(root().join("docs").join(directory)).unwrap();
+        let mut names: Vec<_> =
+            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.retain(|name| name.ends_with(".md"));
+        names.sort();
+        for name in names.iter().map(|name| format!("../{directory}/{name}")) {
+            let text = page::read(&name);
+            let headings = text.lines().filter_map(|line| line.strip_prefix("## "));
+            let own: Vec<_> = headings.filter(|it| it.starts_with(FIRST_STEPS)).collect();
+            assert!(directory != "guides" || !own.is_empty(), "{name} has no first steps");
+            sections.extend(own.into_iter().map(|heading| (name.clone(), heading.to_owned())));
+        }
+    }
+    assert!(sections.len() >= 30, "found only {} sections", sections.len());
+    sections
 }
 
-fn run_guide(shell: &mut Shell, name: &str) {
-    println!("{name}");
-    let steps = first_steps(name);
-    assert!(steps.iter().any(|step| step.output.is_some()), "{name} shows no output");
-    // These guides begin with the pair of `standby.md`, in an empty directory.
-    let needs_pair = name.starts_with("standby-");
+fn run_section(shell: &mut Shell, name: &str, heading: &str) {
+    println!("{name}: {heading}");
+    let steps = page::section(name, heading).unwrap();
+    assert!(steps.iter().any(|step| step.output.is_some()), "{name}: {heading} shows no output");
+    // These sections begin with the pair of the first one, in an empty directory.
+    let needs_pair = name == STANDBY && heading != FIRST_STEPS;
     if needs_pair {
-        shell.run(&format!("mkdir ../{name}; cd ../{name}"));
-        shell.check(&first_steps("standby.md")[0]);
+        shell.run(&format!("mkdir '../{heading}'; cd '../{heading}'"));
+        shell.check(&page::section(STANDBY, FIRST_STEPS).unwrap()[0]);
     }
     steps.iter().for_each(|step| shell.check(step));
     if needs_pair {
         shell.run("wait $east $west; cd ../guides");
-    }
-    if name.starts_with("console") {
-        let text = page::read(&format!("../guides/{name}"));
-        for link in text.split(['<', '>']).filter(|it| it.starts_with("http://127.0.0.1:9644/")) {
-            shell.run(&format!("curl -fsS '{link}'"));
-        }
     }
 }
 
@@ -44,20 +56,22 @@ fn run_guides(shell: &mut Shell, omitted: &[&str]) {
         weir server --dev > node.log 2>&1 &
         weir broker wait 1"#,
     );
-    let entries = std::fs::read_dir(root().join("docs/guides")).unwrap();
-    let mut names: Vec<String> =
-        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.retain(|name| name.ends_with(".md") && !omitted.contains(&name.as_str()));
-    names.sort();
-    assert!(names.len() >= 30, "found only {} guides", names.len());
-    names.iter().for_each(|name| run_guide(shell, name));
+    for (name, heading) in sections() {
+        if !omitted.iter().any(|server| heading.contains(server)) {
+            run_section(shell, &name, &heading);
+        }
+    }
+    let console = page::read("../guides/console.md");
+    for link in console.split(['<', '>']).filter(|it| it.starts_with("http://127.0.0.1:9644/")) {
+        shell.run(&format!("curl -fsS '{link}'"));
+    }
 }
 
 #[test]
 fn the_first_steps_of_the_guides_work_on_one_node() {
     let Some(mut shell) = Shell::with_python() else { return };
     if runtimes::have("kcat") && runtimes::have("java") {
-        run_guides(&mut shell, &WITH_SERVERS);
+        run_guides(&mut shell, &SERVERS);
     }
 }
 

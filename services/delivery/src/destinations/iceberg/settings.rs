@@ -24,7 +24,7 @@ settings! { SETTINGS;
         "schema.evolution" = "true", Output,
         "Adds columns, and widens int, float and decimal. `ignore` drops the fields that have no column.";
     REWRITES: Flag = Flag, "schema.rewrite", Output,
-        "Rewrites a table that Weir has created for [other changes of a type](../guides/delivery-iceberg.md#changed-types). \
+        "Rewrites a table that Weir has created for [other changes of a type](destinations.md#changed-types-in-iceberg). \
          With `defaults=0.3`, it is on, but for `mode=append` only for the guessed types of new columns.";
     DECODES: Flag = Flag, "types.decode" = "false", Output,
         "A date column takes days, a time or timestamp column milliseconds, and a binary column Base64. \

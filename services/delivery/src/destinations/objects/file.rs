@@ -36,7 +36,7 @@ settings! { SETTINGS;
         "compression", Output, "The default is `none`, and `zstd` for Parquet, which does not take the last two. \
         Outside of Parquet, `snappy` has the framing of snappy-java.";
     HAS_FIXED_COLUMNS: Flag = Flag, "columns.fixed", Output,
-        "Each Parquet file has [exactly the columns](../guides/delivery-objects.md#one-schema-for-all-files) of \
+        "Each Parquet file has [exactly the columns](destinations.md#one-schema-for-all-files) of \
         `schema.subject` and `column.types`.";
     SOURCES: Pairs = Pairs, "columns.sources", Output, "With `columns.fixed`: for a column, the name of its field.";
     REPLACES_DOTS: Flag = Flag, "names.replace.dots", Output, "With `columns.fixed`: the field `a.b` fills the column `a_b`.";
