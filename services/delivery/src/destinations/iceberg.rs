@@ -157,7 +157,7 @@ impl Destination for Iceberg {
     }
 }
 
-/// Writes would follow another key, but the schema would still tell readers that its identifier fields are unique.
+/// Writes would follow another key, but the schema would still declare that its identifier fields are unique.
 fn check_key(base: &Metadata, schema: &Schema, key: &[Column]) -> Result<(), Failure> {
     let is_identifier = |it: &&Column| it.id.is_some_and(|id| schema.key_ids.contains(&id));
     let identifiers: Vec<_> = schema.columns.iter().filter(is_identifier).map(|it| &it.name).collect();

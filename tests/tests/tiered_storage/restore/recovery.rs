@@ -244,7 +244,8 @@ fn a_damaged_backup_is_copied_again_and_lost_offsets_come_from_their_log() {
         std::fs::remove_file(path).unwrap();
     }
     let restored = site.cli.run("cluster restore");
-    assert!(restored.err.contains("partition 0 of other"), "{restored:?}");
+    assert!(restored.code == 1 && restored.err.contains("partition 0 of other"), "{restored:?}");
+    site.weir("cluster restore --accept-differences");
     site.fill("other", 0, 1);
     assert_eq!(site.records("state", "-p 0"), records);
     assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[1]]));
@@ -277,13 +278,13 @@ fn a_restore_keeps_inherited_settings_and_fails_for_a_difference_that_is_a_risk(
         "message.max.bytes=5000000",
         "offsets.topic.replication.factor=2",
     ];
-    let lost = Site::start(2, bucket.path(), &settings);
+    let lost = Site::start(3, bucket.path(), &settings);
     lost.create_filled("t");
     lost.wait_for_backup(1, 0);
     drop(lost);
 
     let settings = [OTHER_CLUSTER_ID, "log.roll.ms=7654321", "offsets.topic.replication.factor=1"];
-    let site = Site::start(2, bucket.path(), &settings);
+    let site = Site::start(3, bucket.path(), &settings);
     site.weir("config set broker default message.max.bytes=2000000");
     let output = site.cli.run("cluster restore");
     let said =

@@ -21,7 +21,6 @@ impl Postgres {
         connection: &Connection,
         batch: &Batch,
     ) -> Result<Vec<Rejection>, Failure> {
-        let name = &self.catalog.table;
         // The rows that Redshift has rejected, in the order of the batch.
         let mut bad_rows: Vec<Rejection> = Vec::new();
         let mut attempts = 0..PLANS_MAX;
@@ -49,13 +48,7 @@ impl Postgres {
             }
             let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
             load.positions = self.positions.as_ref();
-            let mut rejections = Rejections::default();
-            let mut indexes = layout.accepted.clone();
-            let mut known = [&layout.rejections[..], &bad_rows].concat();
-            if self.staging.is_some() {
-                known.extend(redshift::check(&load, &indexes).await);
-            }
-            rejections.exclude(batch, known, &mut indexes);
+            let (mut rejections, mut indexes) = self.check_rows(&load, &layout, &bad_rows).await;
             let earlier = pieces.rejections(batch);
             match &self.staging {
                 _ if indexes.is_empty() => {}
@@ -84,8 +77,26 @@ impl Postgres {
             return Ok(rejections);
         }
         Err(Failure::Unavailable(format!(
-            "the columns of the table {name} keep changing, or another process runs this task"
+            "the columns of the table {} keep changing, or another process runs this task",
+            self.catalog.table
         )))
+    }
+
+    /// The rejections that are known before the rows are sent, and the records that remain.
+    async fn check_rows(
+        &self,
+        load: &Load<'_>,
+        layout: &Layout,
+        bad_rows: &[Rejection],
+    ) -> (Rejections, Vec<usize>) {
+        let mut known = [&layout.rejections[..], bad_rows].concat();
+        if self.staging.is_some() {
+            known.extend(redshift::check(load, &layout.accepted).await);
+        }
+        let mut rejections = Rejections::default();
+        let mut indexes = layout.accepted.clone();
+        rejections.exclude(load.batch, known, &mut indexes);
+        (rejections, indexes)
     }
 
     /// For a batch that is committed already. The layout notes them in the batch.
