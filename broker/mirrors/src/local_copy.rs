@@ -414,7 +414,7 @@ mod tests {
         let found = log.cleanable(fs, CleaningLags { min_ms: 0, max_ms: i64::MAX }, 0).expect("found");
         let rules = CleaningRules {
             delete_retention_ms: 0,
-            segment_bytes: 1 << 20,
+            segment_bytes: 1,
             index_interval_bytes: 4096,
             record_bytes_max: 1 << 20,
             buffer_bytes: 1 << 20,
