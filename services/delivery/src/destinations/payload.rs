@@ -88,16 +88,6 @@ impl Payload {
         Ok(Some((row, columns)))
     }
 
-    /// The records for a value that consists of several valid JSON documents, as a transform may return it.
-    /// None without an overflow column, because the record could then be stored in part.
-    pub(super) fn documents(&self, batch: &Batch, record: &Record, fitting: &Fitting) -> Option<Vec<Record>> {
-        let value = record.value.as_ref().filter(|_| fitting.overflow.is_some())?;
-        let documents = json_documents(value, PARTS_MAX).filter(|all| all.len() > 1)?;
-        let parts: Vec<_> =
-            documents.into_iter().map(|it| Record { value: Some(it), ..record.clone() }).collect();
-        parts.iter().all(|part| self.row(batch, part).is_ok()).then_some(parts)
-    }
-
     /// The value as it was produced, unless it must be decoded. An expression applies to every format.
     pub(super) fn raw<'a>(&self, batch: &Batch, record: &'a Record) -> Option<&'a [u8]> {
         record.value.as_deref().filter(|_| self.is_raw && !batch.decoder.has_expression())
@@ -116,6 +106,12 @@ impl Payload {
         }
         Ok(true)
     }
+}
+
+/// The records for a value that consists of several JSON documents, as a transform may return it.
+pub(super) fn documents(record: &Record) -> Option<Vec<Record>> {
+    let documents = json_documents(record.value.as_ref()?, PARTS_MAX).filter(|all| all.len() > 1)?;
+    Some(documents.into_iter().map(|it| Record { value: Some(it), ..record.clone() }).collect())
 }
 
 /// Whether a valid record is plain JSON and no object. The decoder makes it the field `value` of a row.

@@ -13,7 +13,7 @@ use super::Interruption;
 use super::compression::{Codec, Compressor};
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::payload::{Payload, is_other_json};
+use crate::destinations::payload::{Payload, documents, is_other_json};
 use crate::fitting;
 use crate::options::{Choice, Flag, Options, Pairs, SettingError, settings};
 use crate::unpacking::{PARTS_MAX, json_documents};
@@ -275,10 +275,19 @@ impl Source<'_> {
         fitting: &Fitting,
     ) -> Result<bool, RowError> {
         let record = &self.batch.records[index];
-        self.push_row(writer, index, record, fitting).or_else(|error| {
-            let parts = self.payload.documents(self.batch, record, fitting).ok_or(error)?;
-            parts.iter().try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
-        })
+        let error = match self.push_row(writer, index, record, fitting) {
+            Ok(is_written) => return Ok(is_written),
+            Err(error) => error,
+        };
+        let parts = documents(record).ok_or(error)?;
+        // A file gets all documents of a record or none, so that its dead letter can be sent again.
+        let mut trial = Columns::existing(writer.columns(), Growth::Add);
+        for part in &parts {
+            if let Some((mut row, schema)) = self.payload.row(self.batch, part)? {
+                trial.fit(&mut row, schema, &self.payload.rules(fitting, false))?;
+            }
+        }
+        parts.iter().try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
     }
 
     fn push_row(

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::store::failure;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::Failure;
-use crate::destinations::payload::{Payload, derived_id};
+use crate::destinations::payload::{Payload, derived_id, documents};
 
 #[derive(Serialize, Deserialize)]
 struct Document {
@@ -100,7 +100,7 @@ impl SharedColumns {
             for (index, record) in batch.records.iter().enumerate() {
                 share_thread(index).await;
                 if add(&mut drafts, &mut columns, (batch, record), payload, fitting).is_err() {
-                    for part in payload.documents(batch, record, fitting).iter().flatten() {
+                    for part in documents(record).iter().flatten() {
                         let _ = add(&mut drafts, &mut columns, (batch, part), payload, fitting);
                     }
                 }

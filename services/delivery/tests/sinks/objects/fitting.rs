@@ -191,3 +191,10 @@ async fn each_json_document_of_a_value_becomes_a_row_of_parquet() {
     let rows = vec![json!({"id": 1}), json!({"id": 2, "a": true})];
     assert_eq!(deliver(&PARQUET, &texts, 2, false).await, (rows, vec![1]));
 }
+
+#[tokio::test]
+async fn without_an_overflow_column_all_documents_of_a_value_become_rows_or_none() {
+    let texts = ["{\"id\":1}\n{\"id\":2}\n", "{\"id\":3}\n{\"id\":4,\"\":5}"];
+    let rows = vec![json!({"id": 1}), json!({"id": 2})];
+    assert_eq!(deliver(&PARQUET[..1], &texts, 2, false).await, (rows, vec![1]));
+}
