@@ -300,3 +300,18 @@ fn a_restore_keeps_inherited_settings_and_fails_for_a_difference_that_is_a_risk(
     site.weir("cluster restore --accept-differences");
     assert_eq!(site.records("t", "-p 0").len(), 3);
 }
+
+#[test]
+fn deleted_records_in_the_first_batch_of_a_compacted_topic_do_not_return() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    lost.create("state", "-p 1 -c cleanup.policy=compact,delete -c weir.remote.backup.enable=true");
+    lost.fill("state", 0, 5);
+    lost.weir("topic delete-records state --before 3 --execute");
+    wait_for_point(&site, &moment());
+    let records = lost.records("state", "-p 0");
+    drop(lost);
+    site.weir("cluster restore");
+    assert_eq!((records.len(), site.records("state", "-p 0")), (2, records));
+}

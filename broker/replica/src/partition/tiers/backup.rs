@@ -127,9 +127,11 @@ impl Partition {
                 now_ms,
                 &config,
             ) {
-                Err(AppendError::Io(error) | AppendError::AfterWrite(error)) => Err(error),
-                result => result.map(drop).map_err(io::Error::other),
+                Err(AppendError::Io(error) | AppendError::AfterWrite(error)) => return Err(error),
+                result => drop(result.map_err(io::Error::other)?),
             }
+            // The first batch may begin with deleted records.
+            log.advance_log_start(fs, Offset(offsets.start).min(log.log_end_offset()), Authority::LogStart)
         })
         .await
     }
