@@ -208,12 +208,18 @@ fn nodes(texts: &[String]) -> Result<Vec<Node>, String> {
     Ok(nodes)
 }
 
+/// The files that `init` writes.
+fn files(dir: &Path, nodes: &[Node]) -> Vec<PathBuf> {
+    let common = ["authority.pem", "authority.key", "admin.pem", "admin.properties"].map(String::from);
+    let of_nodes =
+        nodes.iter().flat_map(|it| [format!("node-{}.pem", it.id), format!("server-{}.properties", it.id)]);
+    common.into_iter().chain(of_nodes).map(|name| dir.join(name)).collect()
+}
+
 fn preview(dir: &Path, named: &[String]) -> Result<Output, String> {
-    let mut files = vec![dir.join("authority.pem")];
-    files.extend(nodes(named)?.iter().map(|node| dir.join(format!("server-{}.properties", node.id))));
-    files.push(dir.join("admin.properties"));
-    check_unused(dir, &nodes(named)?)?;
-    let mut output = written(files.iter().map(|path| path.as_path()));
+    let nodes = nodes(named)?;
+    check_unused(dir, &nodes)?;
+    let mut output = written(files(dir, &nodes).iter().map(PathBuf::as_path));
     output.note_dry_run();
     Ok(output)
 }
@@ -226,10 +232,7 @@ fn check_unused(dir: &Path, nodes: &[Node]) -> Result<(), String> {
             dir.display()
         ));
     }
-    let common = ["authority.pem", "authority.key", "admin.pem", "admin.properties"].map(String::from);
-    let of_nodes =
-        nodes.iter().flat_map(|it| [format!("node-{}.pem", it.id), format!("server-{}.properties", it.id)]);
-    match common.into_iter().chain(of_nodes).map(|name| dir.join(name)).find(|path| path.exists()) {
+    match files(dir, nodes).into_iter().find(|path| path.exists()) {
         Some(path) => Err(format!(
             "{} exists already; `weir security certificate` issues more certificates",
             path.display()
@@ -270,7 +273,6 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
     write(&dir.join("authority.key"), &key.serialize_pem(), true)?;
     let authority = Authority(Issuer::new(params, key));
     let cluster_id = Uuid::from_random(|| host.entropy().u128());
-    let mut files = vec![dir.join("authority.pem")];
     for (at, node) in nodes.iter().enumerate() {
         let id = node.id;
         let hosts = [node.host.clone(), "localhost".to_owned(), "127.0.0.1".to_owned()];
@@ -283,7 +285,6 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
         text.extend(has_aws.then(|| aws_properties(at, &nodes)));
         text.extend(has_iam.then_some(IAM_PROPERTIES));
         write(&settings, &text, false)?;
-        files.push(settings);
     }
     write(&dir.join("admin.pem"), &authority.certificate(host, ADMIN, &[])?, true)?;
     let mut text = admin_properties(&dir, &nodes);
@@ -291,8 +292,7 @@ fn init(host: &Host, dir: &Path, named: &[String], features: Features) -> Result
     let urls = Vec::from_iter((0..nodes.len()).map(url));
     text.extend(has_registry.then(|| format!("schema.registry.url={}\n", urls.join(","))));
     write(&dir.join("admin.properties"), &text, false)?;
-    files.push(dir.join("admin.properties"));
-    let mut output = written(files.iter().map(|path| path.as_path()));
+    let mut output = written(files(&dir, &nodes).iter().map(PathBuf::as_path));
     output.note(format!(
         "start each node with `weir server --config {0}/server-ID.properties`, then create a user: `weir \
          user set alice --command-config {0}/admin.properties`",

@@ -19,7 +19,7 @@ use crate::offsets::{EARLIEST, LATEST};
 use crate::{AdminError, ErrorKind, acls, groups, quotas, users};
 
 /// A new mirror copies the ACLs within this time after its topics.
-const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+pub const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The settings of a topic, or why they are unknown.
 pub type Settings = Result<Vec<DescribeConfigsResourceResult>, Unreadable>;

@@ -70,7 +70,13 @@ pub(super) async fn run(
     let has_group = |group: &str| mirror.as_ref().is_some_and(|it| it.has_group(group));
     let scope =
         Scope { topics: &topics, has_contents: true, groups: mirror.as_ref().map(|_| &has_group as _) };
-    let found = Box::pin(comparison::of_copies(client, &source, scope, mirror.as_ref())).await?;
+    let compare_all = || Box::pin(comparison::of_copies(client, &source, scope, mirror.as_ref()));
+    let mut found = compare_all().await?;
+    // A mirror copies the offsets of a group after their records.
+    if args.wait && found.differences.iter().any(|it| it.kind == Kind::GroupOffset) {
+        clock.sleep(comparison::SETTLED_WITHIN).await;
+        found = compare_all().await?;
+    }
     let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
     let mut lacking = report(found, remedy, &mut output);
     let mut compacted: BTreeMap<Str, bool> = BTreeMap::new();

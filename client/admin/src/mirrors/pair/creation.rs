@@ -69,7 +69,8 @@ pub async fn create(standby: &Client, primary: &Client, link: Link) -> Result<Ve
     if let Err(error) = Box::pin(await_link(there, &founded)).await {
         notes.push(format!(
             "the primary cannot reach the standby yet, so it would not learn of a fail-over: {error}. Correct its \
-             link with `weir config set mirror {}` in the primary",
+             link with `weir config set mirror {}` in the primary; for another CA, set ssl.truststore.certificates \
+             to the text of its certificate",
             link.name
         ));
     }
