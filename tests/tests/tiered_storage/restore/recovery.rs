@@ -5,6 +5,7 @@ use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{MetadataRequest, UpdateFeaturesRequest};
 use protocol::{ApiKey, ErrorCode};
+use tests::command::weir_with_input;
 use tests::process::{free_port, http, requests};
 
 use super::points::{moment, wait_for_point};
@@ -307,8 +308,8 @@ fn deleted_records_in_the_first_batch_of_a_compacted_topic_do_not_return() {
     let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     lost.create("state", "-p 1 -c cleanup.policy=compact,delete -c weir.remote.backup.enable=true");
-    lost.fill("state", 0, 5);
-    lost.weir("topic delete-records state --before 3 --execute");
+    weir_with_input(&lost.cli.0, "produce state -k :", "a:1\nb:2\nc:3\nd:4\ne:5\n").out();
+    lost.weir("topic delete-records state --before 3");
     wait_for_point(&site, &moment());
     let records = lost.records("state", "-p 0");
     drop(lost);
