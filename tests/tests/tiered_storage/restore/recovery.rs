@@ -309,6 +309,7 @@ fn deleted_records_in_the_first_batch_of_a_compacted_topic_do_not_return() {
     let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
     lost.create("state", "-p 1 -c cleanup.policy=compact,delete -c weir.remote.backup.enable=true");
     weir_with_input(&lost.cli.0, "produce state -k :", "a:1\nb:2\nc:3\nd:4\ne:5\n").out();
+    wait_for_point(&site, &moment());
     lost.weir("topic delete-records state --before 3");
     wait_for_point(&site, &moment());
     let records = lost.records("state", "-p 0");

@@ -79,13 +79,10 @@ pub(super) async fn run(
     }
     let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
     let mut lacking = report(found, remedy, &mut output);
-    let mut compacted: BTreeMap<Str, bool> = BTreeMap::new();
+    let mut compacted = BTreeMap::new();
     for key in partitions {
         if !compacted.contains_key(&key.0) {
-            let topic = Entity { kind: EntityKind::Topic, name: key.0.to_string() };
-            let policy = described(client, &topic, &[CLEANUP_POLICY]).await?.pop();
-            let policy = policy.and_then(|it| it.value).unwrap_or_default();
-            compacted.insert(key.0.clone(), policy.as_str().contains("compact"));
+            compacted.insert(key.0.clone(), has_compaction(client, &key.0).await?);
         }
         let is_compacted = compacted[&key.0];
         let before = file.as_ref().and_then(|file| file.of(&key)).cloned();
@@ -107,6 +104,12 @@ pub(super) async fn run(
         progress.add(1);
     }
     Ok(output)
+}
+
+async fn has_compaction(client: &Client, topic: &Str) -> Result<bool, String> {
+    let topic = Entity { kind: EntityKind::Topic, name: topic.to_string() };
+    let policy = described(client, &topic, &[CLEANUP_POLICY]).await?.pop().and_then(|it| it.value);
+    Ok(policy.is_some_and(|it| it.as_str().contains("compact")))
 }
 
 /// Returns the partitions whose copies lack the first records of the source. Without `remedy`, nothing fails.
