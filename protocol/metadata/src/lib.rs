@@ -21,6 +21,7 @@ pub mod documents;
 pub mod features;
 mod image;
 pub mod mirrors;
+pub mod name_pattern;
 pub mod ownership;
 pub mod pair;
 mod partition;

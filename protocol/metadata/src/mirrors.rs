@@ -195,7 +195,14 @@ impl NameFilter {
         excluded: &'static str,
     ) -> Result<NameFilter, MirrorError> {
         let read = |setting: &'static str| -> Result<Vec<Regex>, MirrorError> {
-            configs.list(setting).iter().map(|pattern| whole(setting, pattern)).collect()
+            let compile = |pattern: &str| {
+                whole(pattern).map_err(|why| MirrorError::Pattern {
+                    setting,
+                    pattern: pattern.to_owned(),
+                    why,
+                })
+            };
+            configs.list(setting).iter().map(|pattern| compile(pattern)).collect()
         };
         Ok(NameFilter { wanted: read(wanted)?, excluded: read(excluded)? })
     }
@@ -209,18 +216,15 @@ impl NameFilter {
 /// A pattern that a name must match from end to end, as in MirrorMaker 2.
 ///
 /// Java's syntax applies only if the `regex` crate rejects the pattern, so that stored patterns keep their meaning.
-pub(crate) fn whole(setting: &'static str, pattern: &str) -> Result<Regex, MirrorError> {
+pub(crate) fn whole(pattern: &str) -> Result<Regex, String> {
     let build =
         |text: &str| RegexBuilder::new(&format!("^(?:{text})$")).size_limit(PATTERN_BYTES_MAX).build();
     let regex = build(pattern).or_else(|error| match protocol::pattern::from_java(pattern) {
         Ok(translated) => build(&translated),
         Err(_) => Err(error),
     });
-    regex.map_err(|error| {
-        // The last line is the reason. The earlier lines only show the position in the pattern.
-        let why = error.to_string().lines().last().unwrap_or_default().trim().to_owned();
-        MirrorError::Pattern { setting, pattern: pattern.to_owned(), why }
-    })
+    // The last line is the reason. The earlier lines only show the position in the pattern.
+    regex.map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! The topics that a delivery reads: one by its name, or all that match a pattern.
 
-use regex::Regex;
-
 use super::{TOPIC_PATTERN, check_name};
 use crate::mirrors::{self, MirrorError};
+use crate::name_pattern::NamePattern;
 
 /// The endings of the topics that deliveries write. Two deliveries that read each other's would never finish.
 const ENDINGS_OF_DELIVERIES: [&str; 2] = [".dead-letters", ".transformed"];
@@ -11,7 +10,7 @@ const ENDINGS_OF_DELIVERIES: [&str; 2] = [".dead-letters", ".transformed"];
 #[derive(Clone, Debug)]
 pub enum Selection {
     Topic(String),
-    Pattern { regex: Regex, dead_letter_topic: String },
+    Pattern { names: NamePattern, dead_letter_topic: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +35,11 @@ impl Selection {
             ("", "") => Err(SelectionError::Missing),
             (topic, "") => Ok(Selection::Topic(topic.to_owned())),
             ("", pattern) => Ok(Selection::Pattern {
-                regex: mirrors::whole(TOPIC_PATTERN, pattern)?,
+                names: NamePattern::new(pattern, mirrors::whole).map_err(|why| MirrorError::Pattern {
+                    setting: TOPIC_PATTERN,
+                    pattern: pattern.to_owned(),
+                    why,
+                })?,
                 dead_letter_topic: match dead_letter_topic.trim() {
                     "" => format!("{name}.dead-letters"),
                     topic => topic.to_owned(),
@@ -58,8 +61,8 @@ impl Selection {
     pub fn matches(&self, topic: &str) -> bool {
         match self {
             Selection::Topic(own) => own == topic,
-            Selection::Pattern { regex, dead_letter_topic } => {
-                topic != dead_letter_topic && !is_reserved(topic) && regex.is_match(topic)
+            Selection::Pattern { names, dead_letter_topic } => {
+                topic != dead_letter_topic && !is_reserved(topic) && names.is_match(topic)
             }
         }
     }
@@ -68,7 +71,7 @@ impl Selection {
     pub fn groups(&self) -> usize {
         match self {
             Selection::Topic(_) => 0,
-            Selection::Pattern { regex, .. } => regex.captures_len() - 1,
+            Selection::Pattern { names, .. } => names.main_part().captures_len() - 1,
         }
     }
 
@@ -76,7 +79,9 @@ impl Selection {
     pub fn group<'a>(&self, topic: &'a str, number: usize) -> Option<&'a str> {
         match self {
             Selection::Topic(_) => (number == 0).then_some(topic),
-            Selection::Pattern { regex, .. } => Some(regex.captures(topic)?.get(number)?.as_str()),
+            Selection::Pattern { names, .. } => {
+                Some(names.main_part().captures(topic)?.get(number)?.as_str())
+            }
         }
     }
 }

@@ -170,3 +170,14 @@ fn a_pattern_matches_whole_names_but_no_topic_of_the_cluster_or_of_a_delivery() 
         assert!(change(&Values::new(), "alice", &changes).unwrap_err().contains("topic.pattern"));
     }
 }
+
+#[test]
+fn a_pattern_leaves_out_topics_with_a_lookahead_or_a_lookbehind() {
+    for pattern in [r"(?!.*\.(audit|log)$)shop\.(.*)", r"shop\.(.*)(?<!\.audit|\.log)"] {
+        let shop = Selection::new("d", "", pattern, "").unwrap();
+        let topics = ["shop.orders", "shop.audits", "shop.audit", "shop.log", "orders"];
+        assert_eq!(topics.map(|it| shop.matches(it)), [true, true, false, false, false], "{pattern}");
+        assert_eq!((shop.groups(), shop.group("shop.orders", 1)), (1, Some("orders")));
+    }
+    assert!(Selection::new("d", "", r"shop\.(?!audit).*", "").is_err());
+}
