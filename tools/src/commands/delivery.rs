@@ -157,6 +157,13 @@ async fn define(
         change,
         &format!("run `weir delivery reset {name} --from earliest`"),
     ));
+    if let Ok(after) = &after {
+        let brokers = client.cluster.view().brokers.len();
+        output
+            .remarks
+            .notes
+            .extend(settings::note_of_directory(after.setting("to"), brokers).map(String::from));
+    }
     match (&stored.before, &after) {
         (Some(before), Ok(after)) => note_side_effects(&mut output, before, after),
         (None, Ok(after)) => output.remarks.notes.extend(note_of_active_group(client, after).await),

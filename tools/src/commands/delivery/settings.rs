@@ -86,6 +86,15 @@ pub(super) fn note_of_empty(changes: &Changes, unset: &[String]) -> Option<Strin
         .then(|| format!("these settings are empty, so their defaults apply: {}", names.join(", ")))
 }
 
+/// A task cannot tell a directory that is not shared from one whose files a user has moved away.
+pub(super) fn note_of_directory(to: &str, brokers: usize) -> Option<&'static str> {
+    let is_directory = to.trim_start_matches("iceberg+").starts_with("file://");
+    (is_directory && brokers > 1).then_some(
+        "tasks move between the brokers and workers, so all of them must mount the same shared directory; \
+         otherwise each gets a part of the data",
+    )
+}
+
 /// An empty expression would deliver the fields that the user wants to remove.
 fn jq_expression(text: &str) -> Result<String, String> {
     let is_format =
@@ -199,6 +208,13 @@ pub(crate) fn read_text(path: &str) -> Result<String, String> {
 mod tests {
     #![allow(clippy::disallowed_methods)]
     use super::*;
+
+    #[test]
+    fn a_directory_gets_a_note_only_in_a_cluster() {
+        let cases = [("file:///a", 3), ("iceberg+file:///a", 2), ("file:///a", 1), ("iceberg+s3://a", 3)];
+        let has_note = cases.map(|(to, brokers)| note_of_directory(to, brokers).is_some());
+        assert_eq!(has_note, [true, true, false, false]);
+    }
 
     #[test]
     fn only_a_database_user_without_a_password_leaves_the_url() {
