@@ -13,7 +13,7 @@ WITH_RELEASE = WEIR_BINARY="$(RELEASE_BINARY)"
 help: ## list the usual targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.* ## /  \1\t/p' Makefile | expand -t 23
 
-help-all: ## also list each long suite, each benchmark and the rare targets
+help-all: ## also list each long suite and the rare targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.* ###? /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
 run: quick ## start a node of the quick build on 127.0.0.1:9092 with a schema registry, and its data in ./weir-data
@@ -89,14 +89,10 @@ release-check: build ## run all long suites, or SUITES="faults sim", on the opti
 	@tests/release_check.sh $(SUITES)
 
 ##@ Measure
-.PHONY: bench bench-kafka
+.PHONY: bench
 
-bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
-	COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC $(WITH_RELEASE) cargo test --release --locked -p tests --test measurements costs:: -- --include-ignored --test-threads 1
-	tests/bench/kafka/run.sh --check --systems weir --output target/bench-limits
-
-bench-kafka: build test-deps ## compare Weir with Kafka in ROUNDS=3 of all WORKLOADS; writes to target/bench-kafka
-	tests/bench/kafka/run.sh --rounds $(or $(ROUNDS),3) $(if $(WORKLOADS),--workloads $(WORKLOADS))
+bench: build test-deps ## measure WORKLOADS="costs limits scale", or others of tests/bench/README.md, such as one-node
+	$(WITH_RELEASE) tests/bench/run.sh $(or $(WORKLOADS),costs limits scale)
 
 ##@ Regenerate files in the repository
 .PHONY: settings differential screenshot released
@@ -113,4 +109,4 @@ screenshot: quick ### create the picture of the console in the README
 released: build ### save this release's data directories for upgrade tests as RELEASE=name; run it after a format change
 	RELEASED=$(RELEASE) $(WITH_RELEASE) cargo test --locked -p tests --test processes upgrades::directories_of
 
-include tests/suites.mk tests/bench/benchmarks.mk
+include tests/suites.mk

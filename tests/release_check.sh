@@ -12,7 +12,7 @@ export CI=true
 fail() { echo "release-check: $*" >&2; exit 2; }
 [ $# != 0 ] || fail "SUITES is empty; \`make help-all\` lists the suites"
 [ -e .git ] || fail "it needs a clone of the repository, because git identifies the sources"
-makefiles=(Makefile tests/suites.mk tests/bench/benchmarks.mk)
+makefiles=(Makefile tests/suites.mk)
 for suite; do
   grep -q "^$suite:.* ##" "${makefiles[@]}" || fail "there is no suite $suite; \`make help-all\` lists the suites"
 done

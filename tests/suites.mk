@@ -9,7 +9,7 @@ SECONDS_PER_TARGET ?= 60
 FROM ?= a5a8a259
 LONG_TESTS = $(WITH_RELEASE) tests/run.sh --profile long
 SUITES ?= all-processes all-seeds speed-limits rustdoc examples extremes faults balancer alerts steering frameworks deliveries functions aws \
-  console mirror-long standby differential-random upgrade life sim properties transaction-search bench scale fuzz k8s images \
+  console mirror-long standby differential-random upgrade life sim properties transaction-search bench fuzz k8s images \
   publishing arm64 kernel-tls
 
 ##@ Long suites

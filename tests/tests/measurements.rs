@@ -1,4 +1,4 @@
-//! Measurements. They are a program of their own, because `make bench` and `make scale` optimize it.
+//! Measurements. They are a program of their own, because `make bench` optimizes it.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
 #[path = "../costs/mod.rs"]

@@ -232,7 +232,7 @@ fn a_dedicated_controller_reports_quorum_metrics() {
     assert!(!seen.contains("kafka_server_replicamanager"), "it has no replicas");
 }
 
-/// Figures, not a test: `make bench-metrics`.
+/// Figures, not a test: `make bench WORKLOADS=metrics`.
 #[test]
 #[ignore = "takes a minute and prints figures"]
 fn figures_of_a_scrape_with_ten_thousand_partitions_and_a_thousand_groups() {

@@ -1,4 +1,4 @@
-//! The sizing model. Each row has a formula that refers to options and earlier rows. `make bench-size` checks the
+//! The sizing model. Each row has a formula that refers to options and earlier rows. `make bench WORKLOADS=size` checks the
 //! costs of CPU and memory.
 
 mod zones;

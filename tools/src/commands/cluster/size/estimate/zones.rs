@@ -1,4 +1,4 @@
-//! The traffic between zones, and the requests to the bucket. `make bench-zones` measures both.
+//! The traffic between zones, and the requests to the bucket. `make bench WORKLOADS=zones` measures both.
 
 use super::{Estimate, HOURS_PER_MONTH, MIB};
 use crate::cli::ClusterSizeArgs;
