@@ -1,65 +1,73 @@
-"""The workloads behind the README's figures. Each yields pairs of a row's name and its value."""
+"""The workloads behind the README's figures. Each yields the rows of one turn at a time, as names and values."""
 
-import os
-import statistics
 import time
 
-from cluster import Cluster
+from cluster import Cluster, warm_turns
+
+TURNS = 3
+
+
+def memory_rows(when, resident_mib, anonymous_mib):
+    return {f"resident memory {when}, MiB": resident_mib, f"its anonymous part {when}, MiB": anonymous_mib}
+
+
+def idle_percent(figures):
+    return 100 * figures["idle_s"] / figures["s"]
+
+
+def hasten_compiler(cluster, scale):
+    """Many small requests make the JVM compile their code sooner than the few of a latency test."""
+    list(warm_turns(1, lambda: cluster.load_new_topic("end-to-end", rate=20_000, seconds=5 * scale)))
 
 
 def latency(cluster, rate, scale):
-    for _ in range(2):
-        got = cluster.load("end-to-end", topic=cluster.new_topic(), rate=rate, seconds=10 * scale)
-    for name, field in [("p50", "p50_ms"), ("p99", "p99_ms"), ("p99.9", "p999_ms")]:
-        yield f"{rate:,} records/s: {name} until consumption, ms", got[field]
-    yield f"{rate:,} records/s: CPU s per million records", got["cpu_s"] * 1e6 / (rate * 10 * scale)
+    seconds = 5 * scale
+    hasten_compiler(cluster, scale)
+    for got in warm_turns(TURNS, lambda: cluster.load_new_topic("end-to-end", rate=rate, seconds=seconds)):
+        yield {
+            f"{rate:,} records/s: p50 until consumption, ms": got["p50_ms"],
+            f"{rate:,} records/s: p99 until consumption, ms": got["p99_ms"],
+            f"{rate:,} records/s: CPU s per million records": got["cpu_s"] * 1e6 / (rate * seconds),
+            f"{rate:,} records/s: idle time of the machine, %": idle_percent(got),
+        }
 
 
-def large_batches(cluster, scale):
-    """Writes one GB after the other, until the CPU time changes by less than 7 %."""
-    count, peak_mib = int(1e6 * scale), 0
-    for acks in ("1", "all"):
-        previous_s = 0
-        for _ in range(5):
-            os.sync()
-            topic = cluster.new_topic()
-            got = cluster.load("produce", topic=topic, count=count, acks=acks)
-            peak_mib = max(peak_mib, got["peak_mib"])
-            if abs(got["cpu_s"] - previous_s) < 0.07 * previous_s:
-                break
-            previous_s = got["cpu_s"]
-        yield f"CPU s per GB produced, acks={acks}", got["cpu_s"] / scale
-        yield f"MB/s produced, acks={acks}", got["mb_per_s"]
-    for _ in range(2):
-        got = cluster.load("consume", topic=topic, count=count)
-    yield "CPU s per GB consumed", got["cpu_s"] / scale
-    yield "peak memory, MiB", max(peak_mib, got["peak_mib"])
+def large_batches(cluster, gb):
+    for got in warm_turns(TURNS, lambda: cluster.load_new_topic("produce", count=int(1e6 * gb))):
+        rows = {"CPU s per GB produced": got["cpu_s"] / gb, "MB/s produced": got["mb_per_s"]}
+        yield rows | memory_rows("under this load", *got["peak_mib"])
+
+
+def many_topics(cluster, scale):
+    cluster.load("topics", topic="many", count=500)
+    for got in warm_turns(1, lambda: cluster.wait_for(cluster.start_client("sleep", 10 * scale))):
+        rows = {"idle CPU s per minute with 2,000 partitions": got["cpu_s"] * 60 / got["s"]}
+        yield rows | memory_rows("with these partitions", *got["peak_mib"])
+    cluster.kill(1)
+    cluster.start(1)
+    yield {"restart with these partitions after `kill -9`, s": cluster.load("available", count=500)["s"]}
 
 
 def one_node(system, scale):
+    count = int(1e6 * scale)
     with Cluster(system) as cluster:
-        yield "start to the first acknowledged record, s", cluster.start_s
         time.sleep(2)
-        yield "memory when idle, MiB", cluster.memory_mib()
+        rows = {"start to the first acknowledged record, s": cluster.start_s}
+        yield rows | memory_rows("after the start", *cluster.memory_mib())
         yield from large_batches(cluster, scale)
-        topic = cluster.new_topic()
-        for _ in range(3):
-            got = cluster.load("produce", topic=topic, count=int(200_000 * scale), bytes=100, linger="0s", buffered=64)
-        yield "CPU us per small produce request", got["cpu_s"] * 1e6 / got["requests"]
+        with cluster.topic() as topic:
+            cluster.load("produce", topic=topic, count=count)
+            for got in warm_turns(TURNS, lambda: cluster.load("consume", topic=topic, count=count)):
+                yield {"CPU s per GB consumed": got["cpu_s"] / scale}
+        small = {"count": count, "bytes": 100, "linger": "0s", "buffered": 64}
+        for got in warm_turns(TURNS, lambda: cluster.load_new_topic("produce", **small)):
+            yield {"CPU us per small produce request": got["cpu_s"] * 1e6 / got["requests"]}
         yield from latency(cluster, 2000, scale)
-        yield "creating 500 topics of 4 partitions, s", cluster.load("topics", topic="many", count=500)["s"]
-        yield "memory with these topics, MiB", cluster.memory_mib()
-        time.sleep(5 * scale)
-        before_s = cluster.cpu_s()
-        time.sleep(20 * scale)
-        yield "idle CPU s per minute with these topics", (cluster.cpu_s() - before_s) * 3 / scale
-        cluster.kill(1)
-        cluster.start(1)
-        yield "restart after `kill -9`, s", cluster.load("available", count=500)["s"]
+        yield from many_topics(cluster, scale)
 
 
 def kill_a_leader(cluster):
-    """Kills a leader that is not the active controller. Returns the outage, and the time until it is in sync again."""
+    """Kills a leader that is not the active controller, and starts it again."""
     for _ in range(50):
         topic = cluster.new_topic(1)
         roles = cluster.load("in-sync", topic=topic)
@@ -72,21 +80,18 @@ def kill_a_leader(cluster):
     cluster.kill(roles["leader"])
     outage_s = cluster.figures_of(producer)["max_ms"] / 1000
     cluster.start(roles["leader"])
-    return outage_s, cluster.load("in-sync", topic=topic)["s"]
+    return {
+        "`kill -9` of a leader: outage, s": outage_s,
+        "`kill -9` of a leader: from its start until it is in sync, s": cluster.load("in-sync", topic=topic)["s"],
+    }
 
 
 def three_nodes(system, scale):
     with Cluster(system, size=3) as cluster:
-        yield "start to the first acknowledged record, s", cluster.start_s
-        for _ in range(3):
-            got = cluster.load("produce", topic=cluster.new_topic(), count=int(500_000 * scale))
-        yield "CPU s per GB produced", got["cpu_s"] * 2 / scale
-        yield "MB/s produced", got["mb_per_s"]
-        yield from latency(cluster, 1000, scale)
-        yield "memory, MiB", cluster.memory_mib()
-        outages_s, returns_s = zip(*(kill_a_leader(cluster) for _ in range(3)), strict=True)
-        yield "`kill -9` of a leader: outage, s", statistics.median(outages_s)
-        yield "`kill -9` of a leader: from its start until it is in sync, s", statistics.median(returns_s)
+        yield {"start to the first acknowledged record, s": cluster.start_s}
+        yield from large_batches(cluster, scale / 2)
+        yield from latency(cluster, 500, scale)
+        yield kill_a_leader(cluster)
 
 
 WORKLOADS = {"one-node": one_node, "three-nodes": three_nodes}

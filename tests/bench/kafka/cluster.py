@@ -1,5 +1,7 @@
 """Runs nodes of Kafka or Weir with equal settings, and measures their CPU time and memory."""
 
+import contextlib
+import itertools
 import json
 import os
 import shutil
@@ -11,7 +13,11 @@ from pathlib import Path
 DIRECTORY = Path(os.environ["BENCH_DIRECTORY"])
 WEIR = os.environ["WEIR_BINARY"]
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
-CLIENT_PORT, TLS_PORT, NODE_PORT, CONTROLLER_PORT = 9100, 9200, 9300, 9400
+# The clusters of all systems run at the same time, so each has ports of its own.
+FIRST_PORTS = itertools.cycle(range(10_000, 30_000, 100))
+# A turn counts only if the compiler of Kafka's JVM takes less than this share of its CPU time.
+COMPILER_SHARE_MAX = 0.05
+WARM_UP_S_MAX = 900
 
 
 def run(*command):
@@ -21,14 +27,43 @@ def run(*command):
     return done.stdout
 
 
+def stat_cpu_s(stat):
+    """`stat` is the text of that file of a process or a thread."""
+    fields = stat.rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def machine_idle_s():
+    """Per core. It includes the time in which a core only waits for the disk."""
+    fields = Path("/proc/stat").read_text().split()
+    return (int(fields[4]) + int(fields[5])) / os.sysconf("SC_CLK_TCK") / os.cpu_count()
+
+
+def warm_turns(count, measure):
+    """Yields the figures of `count` calls. It leaves out the first call, and each one in which the JVM is not warm."""
+    measure()
+    deadline = time.monotonic() + WARM_UP_S_MAX
+    while count:
+        figures = measure()
+        if figures["compiler_s"] <= COMPILER_SHARE_MAX * figures["cpu_s"]:
+            count -= 1
+            yield figures
+            deadline = time.monotonic() + WARM_UP_S_MAX
+        elif time.monotonic() > deadline:
+            raise RuntimeError(f"the JVM still compiles after {WARM_UP_S_MAX} s: {figures}")
+
+
 class Cluster:
     """`system` is kafka, weir, or the path of another build of Weir. Brokers reach each other at `peer_host`."""
 
-    def __init__(self, system, size=1, peer_host="127.0.0.1", has_tls=False, first_id=1):
+    def __init__(self, system, size=1, peer_host="127.0.0.1", has_tls=False, more_settings=None):
         self.system, self.peer_host, self.has_tls = system, peer_host, has_tls
-        self.ids = range(first_id, first_id + size)
+        self.more_settings = more_settings or {}
+        self.ids = range(1, 1 + size)
+        self.client_port = next(FIRST_PORTS)
+        self.tls_port, self.node_port, self.controller_port = (self.client_port + more for more in (10, 20, 30))
         self.directory = Path(tempfile.mkdtemp(dir=DIRECTORY))
-        self.bootstrap = ",".join(f"127.0.0.1:{CLIENT_PORT + node}" for node in self.ids)
+        self.bootstrap = ",".join(f"127.0.0.1:{self.client_port + node}" for node in self.ids)
         self.nodes, self.clients, self.topic_count = {}, [], 0
 
     def __enter__(self):
@@ -61,27 +96,30 @@ class Cluster:
 
     def settings(self, node):
         size = len(self.ids)
-        clients = f"CLIENTS://127.0.0.1:{CLIENT_PORT + node}"
+        clients = f"CLIENTS://127.0.0.1:{self.client_port + node}"
         tls = {}
         if self.has_tls:
-            clients += f",TLS://127.0.0.1:{TLS_PORT}"
+            clients += f",TLS://127.0.0.1:{self.tls_port}"
             tls = {"ssl.keystore.type": "PEM", "ssl.keystore.location": self.directory / "tls/node-1.pem"}
-        return tls | {
+        voters = ",".join(f"{voter}@127.0.0.1:{self.controller_port + voter}" for voter in self.ids)
+        controller = f"CONTROLLER://127.0.0.1:{self.controller_port + node}"
+        return tls | self.more_settings | {
             "node.id": node,
             "cluster.id": CLUSTER_ID,
             "process.roles": "broker,controller",
-            "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{CONTROLLER_PORT + voter}" for voter in self.ids),
-            "listeners": f"{clients},NODES://:{NODE_PORT + node},CONTROLLER://127.0.0.1:{CONTROLLER_PORT + node}",
-            "advertised.listeners": f"{clients},NODES://{self.peer_host}:{NODE_PORT + node}",
+            "controller.quorum.voters": voters,
+            "listeners": f"{clients},NODES://:{self.node_port + node},{controller}",
+            "advertised.listeners": f"{clients},NODES://{self.peer_host}:{self.node_port + node}",
             "listener.security.protocol.map": "CLIENTS:PLAINTEXT,TLS:SSL,NODES:PLAINTEXT,CONTROLLER:PLAINTEXT",
             "controller.listener.names": "CONTROLLER",
             "inter.broker.listener.name": "NODES",
-            "log.dirs": self.directory / f"data-{node}",
+            "log.dirs": self.data_of(node),
             "default.replication.factor": size,
             "offsets.topic.replication.factor": size,
             "transaction.state.log.replication.factor": size,
             "transaction.state.log.min.isr": min(size, 2),
             "min.insync.replicas": min(size, 2),
+            "log.segment.delete.delay.ms": 100,
             "weir.http.address": "",
         }
 
@@ -96,14 +134,25 @@ class Cluster:
         self.nodes[node].kill()
         self.nodes.pop(node).wait()
 
-    def cpu_s(self):
-        stats = [Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split() for node in self.nodes.values()]
-        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
+    def times_s(self):
+        """Clocks for the wall time, the nodes' CPU time, the part of it in the JVM's compiler, and the idle time."""
+        processes = [Path(f"/proc/{node.pid}") for node in self.nodes.values()]
+        threads = []
+        for path in (path for process in processes for path in process.glob("task/*/stat")):
+            with contextlib.suppress(OSError):
+                threads.append(path.read_text())
+        return {
+            "s": time.monotonic(),
+            "cpu_s": sum(stat_cpu_s((process / "stat").read_text()) for process in processes),
+            "compiler_s": sum(stat_cpu_s(stat) for stat in threads if "CompilerThre" in stat),
+            "idle_s": machine_idle_s(),
+        }
 
     def memory_mib(self):
-        """Resident memory without the pages of files."""
+        """The resident memory of all nodes, and the part of it that is not the pages of files."""
         lines = "".join(Path(f"/proc/{node.pid}/status").read_text() for node in self.nodes.values()).splitlines()
-        return sum(int(line.split()[1]) for line in lines if line.startswith(("RssAnon:", "RssShmem:"))) / 1024
+        return [sum(int(line.split()[1]) for line in lines if line.startswith(names)) / 1024
+                for names in ("VmRSS:", ("RssAnon:", "RssShmem:"))]
 
     def new_topic(self, partitions=4, setting=None):
         self.topic_count += 1
@@ -112,15 +161,33 @@ class Cluster:
         run(WEIR, "topic", "create", name, "-p", partitions, "-b", self.bootstrap, "--timeout", 60, *more)
         return name
 
-    def start_load(self, workload, **options):
-        options = {"bootstrap": self.bootstrap, "replicas": len(self.ids)} | options
-        command = [DIRECTORY / "load", *(f"-{name}={value}" for name, value in options.items()), workload]
-        self.clients.append(subprocess.Popen(command, stdout=subprocess.PIPE))
+    @contextlib.contextmanager
+    def topic(self, partitions=4, setting=None):
+        """A topic for one turn. Its files are gone before the next turn, which can then use their pages again."""
+        name = self.new_topic(partitions, setting)
+        yield name
+        run(WEIR, "topic", "delete", name, "-b", self.bootstrap, "--timeout", 60)
+        deadline = time.monotonic() + 120
+        while any(entry.startswith(f"{name}-") for node in self.ids for entry in os.listdir(self.data_of(node))):
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"{self.system} does not delete the files of {name}")
+            time.sleep(0.1)
+
+    def data_of(self, node):
+        return self.directory / f"data-{node}"
+
+    def start_client(self, *command):
+        self.clients.append(subprocess.Popen([str(word) for word in command], stdout=subprocess.PIPE, text=True))
         return self.clients[-1]
 
-    def figures_of(self, client):
-        """Waits for a client. Adds the duration of the wait, and the nodes' CPU time and peak memory during it."""
-        began, cpu_before_s, peak_mib = time.monotonic(), self.cpu_s(), 0
+    def start_load(self, workload, **options):
+        options = {"bootstrap": self.bootstrap, "replicas": len(self.ids)} | options
+        flags = (f"-{name}={value}" for name, value in options.items())
+        return self.start_client(DIRECTORY / "load", *flags, workload)
+
+    def wait_for(self, client):
+        """Returns a client's output, how far the clocks of `times_s` have advanced, and the peak of `memory_mib`."""
+        before, peak_mib = self.times_s(), [0, 0]
         while True:
             if any(node.poll() is not None for node in self.nodes.values()):
                 raise RuntimeError(f"a node of {self.system} has stopped")
@@ -132,11 +199,20 @@ class Cluster:
                 continue
         if client.returncode:
             raise RuntimeError(f"{client.args} failed on {self.system}")
-        measured = {"s": time.monotonic() - began, "cpu_s": self.cpu_s() - cpu_before_s, "peak_mib": peak_mib}
-        return json.loads(output) | measured
+        used = {name: value - before[name] for name, value in self.times_s().items()}
+        return used | {"output": output, "peak_mib": peak_mib}
+
+    def figures_of(self, client):
+        """Like `wait_for`, with the figures that the load generator prints."""
+        measured = self.wait_for(client)
+        return json.loads(measured["output"]) | measured
 
     def load(self, workload, **options):
         return self.figures_of(self.start_load(workload, **options))
+
+    def load_new_topic(self, workload, partitions=4, setting=None, **options):
+        with self.topic(partitions, setting) as topic:
+            return self.load(workload, topic=topic, **options)
 
     def evict(self, topic):
         """Removes the topic's segments from the page cache, and returns their paths."""

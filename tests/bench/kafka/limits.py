@@ -5,7 +5,7 @@ from statistics import median
 # The workload, its row, the row's floor, and the largest ratio.
 LIMITS = [
     ("compressed", "CPU s per million records", "floor: CPU s to decompress and write them", 3.6),
-    ("cold", "second read: CPU s per GB", "floor: CPU s per GB of `sendfile`", 2.5),
+    ("cold", "CPU s per GB", "floor: CPU s per GB of `sendfile`", 2.5),
     ("distance", "round trip of 2 ms: p99, ms", "floor: p99 with one replica, 2 ms from the client, ms", 1.8),
     ("distance", "round trip of 30 ms: p99, ms", "floor: p99 with one replica, 30 ms from the client, ms", 1.55),
 ]

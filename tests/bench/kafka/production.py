@@ -1,7 +1,8 @@
-"""Workloads that resemble production. Each yields pairs of a row's name and its value."""
+"""Workloads that resemble production. Each yields the rows of one turn at a time, as names and values."""
 
 import contextlib
 import ctypes
+import itertools
 import json
 import os
 import random
@@ -11,7 +12,15 @@ import statistics
 import subprocess
 import time
 
-from cluster import DIRECTORY, NODE_PORT, TLS_PORT, WEIR, Cluster, run
+from basic import TURNS, hasten_compiler, idle_percent, memory_rows
+from cluster import DIRECTORY, WEIR, Cluster, run, warm_turns
+
+# Tail latencies that depend on the disk vary more than other values.
+DISK_TURNS = 5
+LINK_NUMBERS = itertools.cycle(range(100))
+# Kafka's defaults fix the buffers at 64 and 100 KB. For a distant link, operators let the kernel choose their size.
+LARGE_BUFFERS = dict.fromkeys(
+    ["socket.send.buffer.bytes", "socket.receive.buffer.bytes", "replica.socket.receive.buffer.bytes"], -1)
 
 
 def event(number, chance):
@@ -25,11 +34,6 @@ def event(number, chance):
         "country": chance.choice(["DE", "US", "JP", "BR"]),
         "agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 Chrome/140.0 Safari/537.36",
     }
-
-
-def warm_up_s(system, scale):
-    """Only Kafka has a JIT compiler to wait for."""
-    return (40 if system == "kafka" else 3) * scale
 
 
 def plain_decompress_cpu_s(paths, target):
@@ -57,13 +61,12 @@ def compressed(system, scale):
         events, chance, topic = cluster.directory / "events", random.Random(1), cluster.new_topic(100)
         events.write_text("".join(json.dumps(event(number, chance)) + "\n" for number in range(50_000)))
         cluster.load("produce", topic=topic, seconds=10 * scale, bytes=100, linger="0s", buffered=8)
-        for _ in range(2):
-            before_s = cluster.cpu_s()
-            run("tests/runtimes.sh", "kafka", "producer-perf-test", "--bootstrap-server", cluster.bootstrap,
-                "--topic", topic, "--num-records", int(2e6 * scale), "--throughput", -1, "--payload-file", events,
-                "--command-property", "compression.type=zstd", "acks=all")
-        yield "CPU s per million records", (cluster.cpu_s() - before_s) / (2 * scale)
-        yield "floor: CPU s to decompress and write them", plain_decompress_cpu_s(cluster.evict(topic), events)
+        command = ["tests/runtimes.sh", "kafka", "producer-perf-test", "--bootstrap-server", cluster.bootstrap,
+                   "--topic", topic, "--num-records", int(2e6 * scale), "--throughput", -1, "--payload-file", events,
+                   "--command-property", "compression.type=zstd", "acks=all"]
+        for got in warm_turns(1, lambda: cluster.wait_for(cluster.start_client(*command))):
+            yield {"CPU s per million records": got["cpu_s"] / (2 * scale)}
+        yield {"floor: CPU s to decompress and write them": plain_decompress_cpu_s(cluster.evict(topic), events)}
 
 
 def plain_flush_p99_ms(path):
@@ -80,14 +83,17 @@ def plain_flush_p99_ms(path):
 def flushed(system, scale):
     with Cluster(system) as cluster:
         setting = "flush.messages=1" if system == "kafka" else "weir.flush.on.acknowledge=true"
-        # Requests without flushes warm up the JVM faster.
-        for config, seconds in ((None, warm_up_s(system, scale)), (setting, warm_up_s(system, scale) / 2),
-                                (setting, 10 * scale)):
-            got = cluster.load("end-to-end", topic=cluster.new_topic(4, config), rate=2000, seconds=seconds)
-        yield "p50, ms", got["p50_ms"]
-        yield "p99, ms", got["p99_ms"]
-        yield "floor: p99 of a write and `fdatasync`, ms", plain_flush_p99_ms(cluster.directory / "plain")
-        yield "MB/s", cluster.load("produce", topic=cluster.new_topic(4, setting), seconds=3 * scale)["mb_per_s"]
+        steady = {"setting": setting, "rate": 1000, "seconds": 5 * scale}
+        hasten_compiler(cluster, scale)
+        for got in warm_turns(DISK_TURNS, lambda: cluster.load_new_topic("end-to-end", **steady)):
+            yield {
+                "p50, ms": got["p50_ms"],
+                "p99, ms": got["p99_ms"],
+                "idle time of the machine, %": idle_percent(got),
+                "floor: p99 of a write and `fdatasync`, ms": plain_flush_p99_ms(cluster.directory / "plain"),
+            }
+        for got in warm_turns(TURNS, lambda: cluster.load_new_topic("produce", setting=setting, seconds=3 * scale)):
+            yield {"MB/s": got["mb_per_s"]}
 
 
 def plain_send_cpu_s(paths):
@@ -106,99 +112,115 @@ def cold(system, scale):
     with Cluster(system) as cluster:
         topic, count = cluster.new_topic(), int(2e6 * scale)
         cluster.load("produce", topic=topic, count=count)
-        for read in ("first", "second"):
+
+        def read():
             cluster.evict(topic)
-            got = cluster.load("consume", topic=topic, count=count)
-            yield f"{read} read: CPU s per GB", got["cpu_s"] / (2 * scale)
-            yield f"{read} read: MB/s", got["mb_per_s"]
-        yield "floor: CPU s per GB of `sendfile`", plain_send_cpu_s(cluster.evict(topic)) / (2 * scale)
+            return cluster.load("consume", topic=topic, count=count)
+
+        for got in warm_turns(TURNS, read):
+            yield {"CPU s per GB": got["cpu_s"] / (2 * scale), "MB/s": got["mb_per_s"]}
+        yield {"floor: CPU s per GB of `sendfile`": plain_send_cpu_s(cluster.evict(topic)) / (2 * scale)}
 
 
 def backlog(system, scale):
     with Cluster(system) as cluster:
-        old, new, count = cluster.new_topic(), cluster.new_topic(), int(10e6 * scale)
+        old, count = cluster.new_topic(), int(5e6 * scale)
         cluster.load("produce", topic=old, count=count)
-        cluster.load("steady", topic=new, rate=30_000, seconds=warm_up_s(system, scale) / 2)
+        hasten_compiler(cluster, scale)
 
-        def drain(written, **options):
+        def drain():
             cluster.evict(old)
-            producer = written.start_load("steady", rate=30_000, seconds=500, **options)
-            mb_per_s = cluster.load("consume", topic=old, count=count)["mb_per_s"]
-            producer.send_signal(signal.SIGINT)
-            return mb_per_s, written.figures_of(producer)["p99_ms"]
+            with cluster.topic() as new:
+                producer = cluster.start_load("steady", topic=new, rate=30_000, seconds=500)
+                read = cluster.load("consume", topic=old, count=count)
+                producer.send_signal(signal.SIGINT)
+                return read | {"p99_ms": cluster.figures_of(producer)["p99_ms"]}
 
-        yield from zip(("MB/s of the reader", "p99 of the producer, ms"), drain(cluster, topic=new), strict=True)
-        # The time until a record is in the socket of a node that has no other work, while the machine is just as busy.
-        with Cluster("weir", first_id=2) as other:
-            yield "floor: p99 with acks=0 to another node, ms", drain(other, topic=other.new_topic(), acks=0)[1]
+        for got in warm_turns(DISK_TURNS, drain):
+            yield {
+                "MB/s of the reader": got["mb_per_s"],
+                "p99 of the producer, ms": got["p99_ms"],
+                "idle time of the machine, %": idle_percent(got),
+            }
 
 
 def transactions(system, scale):
     with Cluster(system) as cluster:
+
+        def commit(producers, interval):
+            return cluster.wait_for(cluster.start_client(
+                DIRECTORY / "bench", "-bootstrap", cluster.bootstrap, "-pid", cluster.nodes[1].pid,
+                "-topic", cluster.new_topic(), "-producers", producers, "-interval", interval,
+                "-retry-wait", "100ms", "-warm-up", "2s", "-duration", f"{10 * scale}s"))
+
         # With 1,000 producers from the start, Kafka's compiler gets too little time to catch up.
-        for producers, interval in ((20, "20ms"), (1000, "2s")):
-            row = run(DIRECTORY / "bench", "-bootstrap", cluster.bootstrap, "-pid", cluster.nodes[1].pid,
-                      "-topic", cluster.new_topic(), "-producers", producers, "-interval", interval,
-                      "-retry-wait", "100ms", "-warm-up", f"{warm_up_s(system, scale)}s", "-duration", f"{10 * scale}s")
-        per_s, _, commit_p99_ms, _, _, cpu_us, _ = map(float, row.split("|")[3:-1])
-        yield "transactions/s, of 500 offered", per_s
-        yield "p99 of EndTxn, ms", commit_p99_ms
-        yield "CPU us per transaction", cpu_us
+        list(warm_turns(1, lambda: commit(20, "20ms")))
+        for got in warm_turns(1, lambda: commit(1000, "2s")):
+            per_s, _, commit_p99_ms, _, _, cpu_us, _ = map(float, got["output"].split("|")[3:-1])
+            yield {
+                "transactions/s, of 500 offered": per_s,
+                "p99 of EndTxn, ms": commit_p99_ms,
+                "CPU us per transaction": cpu_us,
+                "idle time of the machine, %": idle_percent(got),
+            }
 
 
 @contextlib.contextmanager
 def distant_host():
     """An address at which this network namespace reaches itself, and a function that sets the round trip."""
-    run("ip", "tuntap", "add", "distance", "mode", "tun")
-    run("ip", "address", "add", "192.0.2.1", "peer", "192.0.2.2", "dev", "distance")
-    run("ip", "link", "set", "distance", "mtu", 9000, "up", "txqueuelen", 10_000)
+    number = next(LINK_NUMBERS)
+    device, near, far = f"distance{number}", f"192.0.2.{2 * number + 1}", f"192.0.2.{2 * number + 2}"
+    run("ip", "tuntap", "add", device, "mode", "tun")
+    run("ip", "address", "add", near, "peer", far, "dev", device)
+    run("ip", "link", "set", device, "mtu", 9000, "up", "txqueuelen", 10_000)
     relay = contextlib.ExitStack()
 
     def set_round_trip(ms):
         relay.close()
-        command = [DIRECTORY / "distance", "-device", "distance", "-delay", f"{ms / 2}ms"]
+        command = [DIRECTORY / "distance", "-device", device, "-delay", f"{ms / 2}ms"]
         relay.callback(relay.enter_context(subprocess.Popen(command)).kill)
 
     try:
         set_round_trip(0)
-        yield "192.0.2.2", set_round_trip
+        yield far, set_round_trip
     finally:
         relay.close()
-        run("ip", "link", "delete", "distance")
+        run("ip", "link", "delete", device)
+
+
+def at_distance(cluster, host, round_trip_ms, scale):
+    link, steady = f"round trip of {round_trip_ms} ms", {"rate": 1000, "seconds": 10 * scale}
+    with cluster.topic(1) as topic:
+        # The first turn does not count. BBR keeps the window of the previous round trip for its ten seconds.
+        for got in warm_turns(1, lambda: cluster.load("steady", topic=topic, **steady)):
+            yield {f"{link}: p99, ms": got["p99_ms"], f"{link}: idle time of the machine, %": idle_percent(got)}
+    # One round trip and no replication, and the wait for one of the client's five requests in flight.
+    single = cluster.load("steady", topic="single", replicas=1, bootstrap=f"{host}:{cluster.node_port + 1}", **steady)
+    yield {f"floor: p99 with one replica, {round_trip_ms} ms from the client, ms": single["p99_ms"]}
+    fast = {"partitions": 1, "seconds": 3 * scale, "batch": 1_000_000, "buffered": 6000}
+    for got in warm_turns(1, lambda: cluster.load_new_topic("produce", **fast)):
+        yield {f"{link}: MB/s": got["mb_per_s"]}
 
 
 def distance(system, scale):
-    with distant_host() as (host, set_round_trip), Cluster(system, size=3, peer_host=host) as cluster:
-        topic = cluster.new_topic(1)
-        cluster.load("steady", topic=topic, rate=1000, seconds=2 * warm_up_s(system, scale))
+    settings = LARGE_BUFFERS if system == "kafka" else {}
+    with distant_host() as (host, set_round_trip), Cluster(system, 3, host, more_settings=settings) as cluster:
         run(WEIR, "topic", "create", "single", "-p", 1, "--replication-factor", 1, "-b", cluster.bootstrap)
-        for round_trip_ms in (0, 2, 30):
+        hasten_compiler(cluster, scale)
+        for round_trip_ms in (2, 30):
             set_round_trip(round_trip_ms)
-            os.sync()
-            # BBR keeps the window of the previous round trip for ten seconds.
-            cluster.load("steady", topic=topic, rate=1000, seconds=11 if round_trip_ms else 1)
-            steady = cluster.load("steady", topic=topic, rate=1000, seconds=10 * scale)
-            yield f"round trip of {round_trip_ms} ms: p99, ms", steady["p99_ms"]
-            if round_trip_ms:
-                # One round trip and no replication, and the wait for one of the client's five requests in flight.
-                single = cluster.load("steady", topic="single", rate=1000, seconds=10 * scale, replicas=1,
-                                      bootstrap=f"{host}:{NODE_PORT + 1}")
-                yield f"floor: p99 with one replica, {round_trip_ms} ms from the client, ms", single["p99_ms"]
-            for _ in range(2):
-                fast = cluster.load("produce", topic=topic, seconds=3 * scale, batch=1_000_000, buffered=6000)
-            yield f"round trip of {round_trip_ms} ms: MB/s", fast["mb_per_s"]
+            yield from at_distance(cluster, host, round_trip_ms, scale)
 
 
 def groups(system, scale):
     with Cluster(system, has_tls=True) as cluster:
         # A member has three connections: for metadata, its group and its fetches.
-        got = cluster.load("groups", topic=cluster.new_topic(100), count=340, rate=100, seconds=10 * scale,
-                           bootstrap=f"127.0.0.1:{TLS_PORT}", authority=cluster.directory / "tls/authority.pem",
-                           pid=cluster.nodes[1].pid)
-        if got["open_files"] < 1000:
-            raise RuntimeError(f"the clients have only {got['open_files']} connections")
-        yield "CPU, % of a core", got["period_cpu_s"] * 10 / scale
-        yield "peak memory, MiB", got["peak_mib"]
+        options = {"count": 340, "rate": 100, "seconds": 10 * scale, "bootstrap": f"127.0.0.1:{cluster.tls_port}",
+                   "authority": cluster.directory / "tls/authority.pem", "pid": cluster.nodes[1].pid}
+        for got in warm_turns(1, lambda: cluster.load_new_topic("groups", partitions=100, **options)):
+            if got["open_files"] < 1000:
+                raise RuntimeError(f"the clients have only {got['open_files']} connections")
+            yield {"CPU, % of a core": got["period_cpu_s"] * 10 / scale} | memory_rows("under load", *got["peak_mib"])
 
 
 WORKLOADS = {each.__name__: each for each in (compressed, flushed, cold, backlog, transactions, distance, groups)}
