@@ -1,7 +1,7 @@
 //! Scale tests: many partitions on three nodes, compared with Kafka, and 100 simulated brokers on three controllers.
 //!
-//! `make bench WORKLOADS=scale` (`SCALE=full`) measures at full size and prints the results. `SCALE=alone` does so without Kafka. By
-//! default, the tests run at a small size that takes seconds and only check that they work.
+//! `make bench WORKLOADS=scale` (`SCALE=full`) measures at full size and prints the results. `SCALE=alone` does so
+//! without Kafka. By default, the tests run at a small size that takes seconds and only check that they work.
 #![allow(unreachable_pub)]
 
 mod brokers;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::config::{self, Configs};
+use protocol::pattern::PatternError;
 use protocol::{InternalTopic, Str};
 use regex::{Regex, RegexBuilder};
 
@@ -199,7 +200,7 @@ impl NameFilter {
                 whole(pattern).map_err(|why| MirrorError::Pattern {
                     setting,
                     pattern: pattern.to_owned(),
-                    why,
+                    why: why.to_string(),
                 })
             };
             configs.list(setting).iter().map(|pattern| compile(pattern)).collect()
@@ -216,7 +217,7 @@ impl NameFilter {
 /// A pattern that a name must match from end to end, as in MirrorMaker 2.
 ///
 /// Java's syntax applies only if the `regex` crate rejects the pattern, so that stored patterns keep their meaning.
-pub(crate) fn whole(pattern: &str) -> Result<Regex, String> {
+pub(crate) fn whole(pattern: &str) -> Result<Regex, PatternError> {
     let build =
         |text: &str| RegexBuilder::new(&format!("^(?:{text})$")).size_limit(PATTERN_BYTES_MAX).build();
     let regex = build(pattern).or_else(|error| match protocol::pattern::from_java(pattern) {
@@ -224,7 +225,9 @@ pub(crate) fn whole(pattern: &str) -> Result<Regex, String> {
         Err(_) => Err(error),
     });
     // The last line is the reason. The earlier lines only show the position in the pattern.
-    regex.map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
+    regex.map_err(|error| {
+        PatternError::Invalid(error.to_string().lines().last().unwrap_or_default().trim().to_owned())
+    })
 }
 
 #[cfg(test)]

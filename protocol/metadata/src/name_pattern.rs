@@ -1,6 +1,7 @@
 //! A regular expression for a whole name. It may begin with lookaheads and end with lookbehinds, because users often
 //! exclude topics with `(?!test-).*` or `.*(?<!-dlq)`. Matching still takes linear time.
 
+use protocol::pattern::PatternError;
 use regex::Regex;
 
 #[derive(Clone, Debug)]
@@ -12,7 +13,10 @@ pub struct NamePattern {
 
 impl NamePattern {
     /// `compile` gets expressions without these groups. Its result must match only whole names.
-    pub fn new(text: &str, compile: impl Fn(&str) -> Result<Regex, String>) -> Result<NamePattern, String> {
+    pub fn new(
+        text: &str,
+        compile: impl Fn(&str) -> Result<Regex, PatternError>,
+    ) -> Result<NamePattern, PatternError> {
         let (mut conditions, mut rest) = (Vec::new(), text);
         loop {
             let after_anchor = rest.strip_prefix('^').unwrap_or(rest);
@@ -21,7 +25,8 @@ impl NamePattern {
             else {
                 break;
             };
-            let end = end_of_group(inside).ok_or("a group is not closed")?;
+            let end = end_of_group(inside)
+                .ok_or_else(|| PatternError::Invalid("a group is not closed".to_owned()))?;
             conditions.push((is_wanted, compile(&format!("(?:{})(?s:.*)", &inside[..end]))?));
             rest = &inside[end + 1..];
         }
@@ -31,7 +36,9 @@ impl NamePattern {
         }
         // A lookahead would apply only to the alternative that contains it.
         if !conditions.is_empty() && has_alternatives(rest) {
-            return Err("a lookahead or lookbehind in one of several alternatives cannot be used".to_owned());
+            return Err(PatternError::Unsupported(
+                "a lookahead or lookbehind in one of several alternatives",
+            ));
         }
         Ok(NamePattern { conditions, whole: compile(rest)? })
     }

@@ -1,7 +1,7 @@
 //! Lists of regular expressions, as in `topics` and `topics.exclude`. A pattern must match the whole name.
 
 use metadata::name_pattern::NamePattern;
-use protocol::pattern::from_java;
+use protocol::pattern::{PatternError, from_java};
 use regex::Regex;
 
 /// A name filter with include and exclude patterns.
@@ -32,10 +32,11 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    pub(super) fn new(text: &str) -> Result<Pattern, String> {
+    pub(super) fn new(text: &str) -> Result<Pattern, PatternError> {
         let compile = |part: &str| {
-            let translated = from_java(part).map_err(|error| error.to_string())?;
-            Regex::new(&format!("^(?:{translated})$")).map_err(|error| error.to_string())
+            let translated = from_java(part)?;
+            Regex::new(&format!("^(?:{translated})$"))
+                .map_err(|error| PatternError::Invalid(error.to_string()))
         };
         Ok(Pattern { names: NamePattern::new(text, compile)?, text: text.to_owned() })
     }

@@ -38,7 +38,7 @@ impl Selection {
                 names: NamePattern::new(pattern, mirrors::whole).map_err(|why| MirrorError::Pattern {
                     setting: TOPIC_PATTERN,
                     pattern: pattern.to_owned(),
-                    why,
+                    why: why.to_string(),
                 })?,
                 dead_letter_topic: match dead_letter_topic.trim() {
                     "" => format!("{name}.dead-letters"),

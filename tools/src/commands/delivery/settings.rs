@@ -86,7 +86,7 @@ pub(super) fn note_of_empty(changes: &Changes, unset: &[String]) -> Option<Strin
         .then(|| format!("these settings are empty, so their defaults apply: {}", names.join(", ")))
 }
 
-/// A task cannot tell a directory that is not shared from one whose files a user has moved away.
+/// A task cannot distinguish a directory that is not shared from one whose files a user has moved away.
 pub(super) fn note_of_directory(to: &str, brokers: usize) -> Option<&'static str> {
     let is_directory = to.trim_start_matches("iceberg+").starts_with("file://");
     (is_directory && brokers > 1).then_some(
