@@ -129,25 +129,28 @@ public class Rolling {
                         if (!leaves) fail(protocol + " lost " + partitions);
                     }
                 });
-                while (!leaves) {
+                // A classic consumer cannot commit during a rebalance, and the next owner would read its last records again.
+                boolean isCommitted = true;
+                while (!leaves || !isCommitted) {
                     ConsumerRecords<String, String> records = consumer.poll(Duration.ofMillis(50));
                     owned = Set.copyOf(consumer.assignment());
                     for (ConsumerRecord<String, String> record : records) check(read.add(record.key()), record + " came twice");
-                    if (!records.isEmpty()) commit(consumer);
+                    if (!records.isEmpty() || !isCommitted) isCommitted = commit(consumer);
                 }
-                commit(consumer);
             } catch (Throwable error) {
                 error.printStackTrace();
                 fail(error.toString());
             }
         }
 
-        /** During a rebalance it may be too early: the next one takes everything with it. */
-        void commit(KafkaConsumer<String, String> consumer) {
+        /** False if it is too early, during a rebalance. The next commit then includes these offsets. */
+        boolean commit(KafkaConsumer<String, String> consumer) {
             try {
                 consumer.commitSync();
+                return true;
             } catch (RebalanceInProgressException early) {
                 System.out.println("a commit waits for the rebalance");
+                return false;
             }
         }
 
