@@ -41,7 +41,11 @@ impl Lifecycle {
 
     pub fn is_ready(&self) -> bool {
         let is_serving = !self.servers.borrow().is_empty() && !self.is_cut_off();
-        is_serving && !self.is_stopping.load(Ordering::SeqCst) && self.is_unfenced(&self.metadata.applied())
+        is_serving && !self.is_stopping() && self.is_unfenced(&self.metadata.applied())
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
     }
 
     /// Whether this broker has lost both the controllers and its followers. The next response of a controller ends that.
@@ -69,7 +73,7 @@ impl Lifecycle {
 
     /// Kafka's `BrokerState`: 1 is starting, 3 is running, 6 is in controlled shutdown.
     pub fn state(&self) -> u8 {
-        match (self.is_stopping.load(Ordering::SeqCst), self.servers.borrow().is_empty()) {
+        match (self.is_stopping(), self.servers.borrow().is_empty()) {
             (true, _) => 6,
             (false, true) => 1,
             (false, false) => 3,

@@ -46,6 +46,9 @@ pub(crate) use shared::Shared;
 const ACCEPT_ERROR_WAIT: Duration = Duration::from_millis(100);
 /// How long to wait for killed connections to end before killing them again.
 const KILL_WAIT: Duration = Duration::from_millis(100);
+/// At a stop, a new connection gets this time for its first requests. If one of them has no response, franz-go concludes
+/// that TLS or SASL is missing, and fails its records.
+const NEW_CONNECTION_TIME: Duration = Duration::from_millis(250);
 /// The watch task checks all connections this many times per idle time-out.
 const WATCHES_PER_IDLE_TIME: u32 = 10;
 const WATCH_PERIOD_MAX: Duration = Duration::from_secs(5);
@@ -401,12 +404,16 @@ impl ServerHandle {
     /// Stops accepting connections and reading requests. Waits up to `limit` for pending responses to be written, then
     /// closes the remaining connections.
     pub async fn stop(&self, limit: Duration) {
-        self.inner.is_draining.store(true, Ordering::SeqCst);
         for task in self.tasks.iter() {
             task.abort();
         }
-        self.disconnect_all();
         let clock = self.inner.host.clock();
+        let accepted = self.all().into_iter().filter(|it| !it.is_within_process());
+        if let Some(opened_at) = accepted.map(|it| it.opened_at).max() {
+            clock.sleep_until(opened_at + NEW_CONNECTION_TIME).await;
+        }
+        self.inner.is_draining.store(true, Ordering::SeqCst);
+        self.disconnect_all();
         if clock.timeout(limit, self.until_empty()).await.is_ok() {
             return;
         }

@@ -184,6 +184,24 @@ fn a_follower_reports_the_offsets_that_the_leader_lacks() {
 }
 
 #[test]
+fn a_leader_that_stops_refuses_its_waiting_consumers() {
+    for via in ["network", "bucket"] {
+        let case = Case::start(via);
+        let broker = case.cluster.live_brokers().remove(&LEADER).unwrap();
+        let host = case.cluster.machine(LEADER).host();
+        let clock = host.clock().clone();
+        drop(host.spawn("stop", async move {
+            clock.sleep(SECOND / 2).await;
+            broker.stop().await;
+        }));
+        let request = FetchRequest { max_wait_ms: 1800, ..case.fetch_request(from(0)) };
+        let response = case.at(LEADER, |node| async move { node.call(&request).await }).unwrap();
+        let error = ErrorCode::from_code(response.responses[0].partitions[0].error_code);
+        assert_eq!(error, ErrorCode::NotLeaderOrFollower, "{via}");
+    }
+}
+
+#[test]
 fn an_entry_serves_records_that_only_its_own_retention_has_deleted() {
     let settings = &[("log.retention.check.interval.ms", "500"), ("log.initial.task.delay.ms", "0")];
     let case = Case::on(Cluster::start(1, Layout { settings, ..layout() }, Broken::default()), "bucket");

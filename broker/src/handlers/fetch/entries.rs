@@ -22,7 +22,11 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Fetch {
     /// Whether a follower must refuse this consumer. A former entry does, because its consumers would lag with it.
+    /// So does a broker that stops: KafkaJS hangs for good after records from a broker that Metadata no longer lists.
     pub(super) fn needs_leader(&self, partition: &Partition) -> bool {
+        if self.broker.lifecycle.is_stopping() {
+            return true;
+        }
         let config = &self.broker.config;
         let is_old = self.cx.version < FOLLOWER_READS_FROM;
         if self.is_relayed || !metadata::steering::is_used(&self.image, config.via) {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use host::{Abort, Clock, Host, Task};
+use host::{Abort, Clock, Host, Instant, Task};
 use protocol::bounds::{FRAME_RECEIVE_BYTES_PER_SECOND_MIN, FRAME_RECEIVE_TIMEOUT, LOG_IN_TIMEOUT};
 use tokio::sync::Notify;
 
@@ -26,6 +26,7 @@ pub(crate) struct Shared {
     pub(super) server: Arc<Inner>,
     /// Counted against the quotas until the connection ends; None for a stream in memory.
     admitted: Option<Admitted>,
+    pub(super) opened_at: Instant,
     /// The authentication deadline. 0 after authentication.
     known_by_ms: AtomicU64,
     /// When bytes last went in or out, in ms of the host's clock.
@@ -59,6 +60,7 @@ impl Shared {
             known_by_ms: AtomicU64::new(if must_authenticate { known_by_ms } else { 0 }),
             authorizer: Arc::clone(&server.config.authorizer),
             admitted,
+            opened_at: server.host.clock().now(),
             active_ms: AtomicU64::new(now_ms(&server.host)),
             is_peers_turn: AtomicBool::new(true),
             frame_began_ms: AtomicU64::new(NO_FRAME),

@@ -449,6 +449,23 @@ fn stop_completes_pending_requests_and_accepts_no_more() {
 }
 
 #[test]
+fn stop_lets_a_new_connection_send_its_first_request() {
+    let site = Site::new(1, |_| {});
+    let (raw, host, server) = (site.raw(), site.world.host(), site.server.clone());
+    site.run(async move {
+        let mut raw = raw.await;
+        while server.connection_count() == 0 {
+            host.clock().sleep(Duration::from_millis(1)).await;
+        }
+        let stop = host.spawn("stop", async move { server.stop(Duration::from_secs(60)).await });
+        host.clock().sleep(Duration::from_millis(100)).await;
+        raw.send(metadata_request(1)).await;
+        assert_eq!(raw.ids_until_end().await, [1]);
+        stop.await.unwrap();
+    });
+}
+
+#[test]
 fn stop_does_not_wait_for_ever() {
     let site = Site::new(1, |_| {});
     let (raw, desk, server) = (site.raw(), Arc::clone(&site.desk), site.server.clone());
