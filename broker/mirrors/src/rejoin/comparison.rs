@@ -12,7 +12,7 @@ use metadata::pair::calls::Failure;
 use metadata::pair::is_saved_topic;
 use metadata::pair::objects::calls::{ObjectCall, reply_in};
 use metadata::pair::taken_over::{self, TakenOver};
-use protocol::ids::Offset;
+use protocol::ids::{Offset, PartitionId};
 use protocol::{CollectMap, ErrorCode};
 use replica::partition::Partition;
 use wire::client::saved::Tail;
@@ -54,11 +54,9 @@ pub(super) async fn compare(
     // The primary forgets the epochs of deleted records, so the logs may diverge anywhere below its start.
     if common <= primary.offset_for(&partition.topic, partition.id.partition, EARLIEST).await? {
         let tail = Tail { verified_from: common, ..tail };
-        let request = ObjectCall::TakenOver(taken_over::key(partition.id)).request();
-        let tail = match reply_in(&Box::pin(primary.call_any(&request, true)).await?) {
-            Ok((pair, Some(copied))) => narrowed(tail, &epochs, copied, pair.failover_epoch),
-            Ok((_, None)) | Err(Failure::Unsupported) => tail,
-            Err(failure) => return Err(failure.into()),
+        let tail = match stored_end(primary, partition.id).await? {
+            Some((copied, failover_epoch)) => narrowed(tail, &epochs, copied, failover_epoch),
+            None => tail,
         };
         return Ok(Some((tail, Offset::ZERO)));
     } else if common == tail.offsets.end {
@@ -66,27 +64,56 @@ pub(super) async fn compare(
     }
     let options = FetchOptions { read_committed: true, max_wait: Duration::ZERO, ..FetchOptions::default() };
     let fetched = primary.fetch_existing(&partition.topic, partition.id.partition, common, options).await?;
-    tail.undone = fetched.aborted.into_iter().filter(|(_, first)| *first < common).collect();
-    tail.offsets.start = common;
+    let stored = stored_end(primary, partition.id).await?;
+    let tail = starting_at(tail, common, aborted(fetched.aborted, stored, &epochs));
     // Compaction may have replaced records of both clusters with records of the tail.
     let is_intact = partition.checkpoint().cleaned_to <= common;
     Ok(Some((tail, if is_intact { Offset(common) } else { Offset::ZERO })))
 }
 
-/// Leaves out the records that the fail-over has taken over. `epochs` has the first offset of each local epoch.
+/// What the last fail-over has taken over of a partition, and the first leader epoch after it.
+async fn stored_end(primary: &Cluster, id: PartitionId) -> Result<Option<(TakenOver, i32)>, RejoinError> {
+    let request = ObjectCall::TakenOver(taken_over::key(id)).request();
+    match reply_in::<Option<TakenOver>>(&Box::pin(primary.call_any(&request, true)).await?) {
+        Ok((pair, copied)) => Ok(copied.map(|copied| (copied, pair.failover_epoch))),
+        Err(Failure::Unsupported) => Ok(None),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// Whether this log has followed the primary since the fail-over. `epochs` has the first offset of each local epoch.
+fn has_followed(epochs: &[(i32, i64)], failover_epoch: i32) -> bool {
+    epochs.last().is_some_and(|(epoch, _)| *epoch >= failover_epoch)
+}
+
+/// The producer id and the first offset of the transactions that the primary has aborted. Its log no longer lists those
+/// that compaction has removed.
+fn aborted(
+    in_log: Vec<(i64, i64)>,
+    stored: Option<(TakenOver, i32)>,
+    epochs: &[(i32, i64)],
+) -> Vec<(i64, i64)> {
+    let stored = stored.filter(|(_, failover_epoch)| !has_followed(epochs, *failover_epoch));
+    in_log.into_iter().chain(stored.into_iter().flat_map(|(copied, _)| copied.aborted)).collect()
+}
+
+/// Leaves out the records before `common`, except those of the transactions that the primary has aborted.
+fn starting_at(tail: Tail, common: i64, aborted: impl IntoIterator<Item = (i64, i64)>) -> Tail {
+    let open = aborted.into_iter().filter(|(_, first)| *first < common);
+    let undone = open.map(|(producer, first)| (producer, first.max(tail.offsets.start))).collect_map();
+    Tail { offsets: common..tail.offsets.end, verified_from: 0, undone, ..tail }
+}
+
+/// Leaves out the records that the fail-over has taken over.
 fn narrowed(mut tail: Tail, epochs: &[(i32, i64)], copied: TakenOver, failover_epoch: i32) -> Tail {
-    if epochs.last().is_some_and(|(epoch, _)| *epoch >= failover_epoch) {
-        // This log has followed the primary since then.
+    if has_followed(epochs, failover_epoch) {
         return tail;
     }
     let common = copied.end.min(tail.offsets.end);
     tail.verified_from = tail.verified_from.min(common);
     let epoch = epochs.iter().rev().find(|(_, start)| *start < common).map(|(epoch, _)| *epoch);
     if epoch.is_some() && epoch == copied.last_epoch && common > tail.offsets.start {
-        let start = tail.offsets.start;
-        let aborted = copied.aborted.into_iter().filter(|(_, first)| *first < common);
-        tail.undone = aborted.map(|(producer, first)| (producer, first.max(start))).collect_map();
-        (tail.offsets.start, tail.verified_from) = (common, 0);
+        return starting_at(tail, common, copied.aborted);
     }
     tail
 }
@@ -127,6 +154,18 @@ mod tests {
         let copied = TakenOver { end, last_epoch, aborted: [(7, 90), (8, 5)].into() };
         let tail = narrowed(tail, epochs, copied, 1000);
         (tail.offsets.start, tail.verified_from, tail.undone.into_iter().collect())
+    }
+
+    #[test]
+    fn a_transaction_that_the_fail_over_aborted_is_undone_also_after_its_compaction() {
+        let undone = |in_log: Vec<(i64, i64)>, epochs: &[(i32, i64)]| {
+            let stored = TakenOver { end: 100, last_epoch: Some(3), aborted: [(7, 90)].into() };
+            let tail = Tail { offsets: 10..120, ..Tail::default() };
+            Vec::from_iter(starting_at(tail, 100, aborted(in_log, Some((stored, 1000)), epochs)).undone)
+        };
+        assert_eq!(undone(vec![], &[(3, 10)]), [(7, 90)]);
+        assert_eq!(undone(vec![(8, 95), (9, 105)], &[(3, 10)]), [(7, 90), (8, 95)]);
+        assert_eq!(undone(vec![], &[(3, 10), (1000, 100)]), [], "it has rejoined before");
     }
 
     #[test]
