@@ -265,6 +265,7 @@ async fn apply_response(
             }
         }
         ErrorCode::None => match is_outdated(copying, &item, &data).await {
+            Some(true) if !partition.has_all_in_sync() => Err(NotCopied::ReplicaMissing),
             Some(true) => {
                 let here = item.log_end;
                 let start = Offset(data.log_start_offset.max(0));
@@ -331,6 +332,8 @@ enum NotCopied {
         "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
     )]
     UnknownPause,
+    #[error("the copy may have missed tombstones, and is copied again when all its replicas are in sync")]
+    ReplicaMissing,
 }
 
 async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Result<(), NotCopied> {

@@ -27,8 +27,16 @@ pub(super) struct CopyFlow {
     forwarded: usize,
     /// The log end offset before the log was emptied to be copied again. Consumers up to that offset must retry.
     copied_again_to: Option<Offset>,
-    /// The log was emptied, and followers may still have the old records.
-    is_emptied: bool,
+    /// The log was cut or emptied, and these followers may still have the old records.
+    awaited: Option<Awaited>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Awaited {
+    /// The others find the cut by the leader epochs when they return.
+    InSync,
+    /// Nothing would show a follower later that its records lack tombstones.
+    All,
 }
 
 /// A copy that this broker leads, at one moment.
@@ -130,7 +138,7 @@ impl LockedCopy<'_> {
         let others = membership.replicas.iter().copied().filter(|id| *id != membership.node_id);
         state.replication.followers.begin(others, &membership.isr, state.context.clock.now());
         state.replication.epoch_start = state.replication.epoch_start.min(self.log.log_end_offset());
-        state.copy.is_emptied = true;
+        state.copy.awaited = Some(Awaited::InSync);
     }
 
     /// Call this before the log is emptied to get the same records again. Consumers retry until their offset is back.
@@ -152,9 +160,9 @@ impl LockedCopy<'_> {
         is_ending
     }
 
-    /// Makes `awaits_followers` true until no follower in the ISR has more records than this log.
+    /// Makes `awaits_followers` true until no follower has more records than this log.
     pub fn await_followers(&mut self) {
-        self.partition.state().copy.is_emptied = true;
+        self.partition.state().copy.awaited = Some(Awaited::All);
     }
 }
 
@@ -204,15 +212,23 @@ impl Partition {
     /// could not detect later that its records are outdated.
     pub fn awaits_followers(&self) -> bool {
         let mut state = self.state();
-        if state.copy.is_emptied {
-            let has_old = |id: &i32| {
-                let end = state.replication.followers.get(*id).and_then(|follower| follower.log_end);
-                *id != state.membership.node_id && end.is_none_or(|end| end > state.offsets.log_end)
-            };
-            state.copy.is_emptied =
-                state.membership.role == Role::Leader && state.membership.isr.iter().any(has_old);
-        }
-        state.copy.is_emptied
+        let awaited = match state.copy.awaited {
+            Some(Awaited::InSync) => &state.membership.isr,
+            Some(Awaited::All) => &state.membership.replicas,
+            None => return false,
+        };
+        let has_old = |id: &i32| {
+            let end = state.replication.followers.get(*id).and_then(|follower| follower.log_end);
+            *id != state.membership.node_id && end.is_none_or(|end| end > state.offsets.log_end)
+        };
+        let awaits = state.membership.role == Role::Leader && awaited.iter().any(has_old);
+        state.copy.awaited.take_if(|_| !awaits);
+        awaits
+    }
+
+    /// Whether each replica would notice now that this log is emptied.
+    pub fn has_all_in_sync(&self) -> bool {
+        !self.state().membership.is_under_replicated()
     }
 
     /// Registers a batch that is forwarded to the source. Returns None if this broker does not lead a copy or the copy

@@ -267,8 +267,13 @@ impl Partition {
             partition.state().check_follower(leader_epoch)?;
             if let Some(target) = target(&log) {
                 let authority = partition.state().truncation_authority();
+                // Compaction may have replaced records before the cut with records after it.
+                let starts_again = partition.state().is_copy()
+                    && log.log_start_offset() < target
+                    && target < log.cleaned_to();
                 if target < log.high_watermark() {
-                    if authority == Authority::UncommittedTail && partition.state().membership.is_eligible {
+                    let gives_up_records = authority == Authority::UncommittedTail || starts_again;
+                    if gives_up_records && partition.state().membership.is_eligible {
                         return Err(FollowError::Eligible);
                     }
                     let topic = &partition.topic;
@@ -276,7 +281,10 @@ impl Partition {
                     let high_watermark = log.high_watermark();
                     logging::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }
-                log.truncate_to(fs, target, authority)?;
+                match starts_again {
+                    true => log.truncate_fully_and_start_at(fs, Offset::ZERO, authority)?,
+                    false => log.truncate_to(fs, target, authority)?,
+                }
             }
             partition.state().observe(&mut log);
             Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use metadata::Image;
 use operations::BrokerServer;
-use protocol::ids::PartitionId;
+use protocol::ids::{Offset, PartitionId};
 use replica::partition::{Partition, Role};
 
 use super::super::Cluster;
@@ -45,7 +45,9 @@ pub fn look(brokers: &BTreeMap<i32, Arc<BrokerServer>>, image: &Image) -> Vec<St
             for member in &registered.isr {
                 let Some(replica) = replica(brokers, image, *member, id) else { continue };
                 let end = replica.offsets().log_end;
-                if end < high_watermark {
+                // A restored log can begin at a later offset than 0. Its new followers lack no record of it.
+                let is_new = end == Offset::ZERO && high_watermark == leader.offsets().log_start;
+                if end < high_watermark && !is_new {
                     broken.push(format!(
                         "{}-{index}: {member} is in the ISR {:?} and ends at {}, below the high watermark {} of {}",
                         topic.name, registered.isr, end.0, high_watermark.0, registered.leader
