@@ -82,6 +82,15 @@ fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
     seeds::check(disaster_with_life, Command::Failover.steps(), &progress, 5);
 }
 
+/// With the first seed, the new primary compacts a transaction that the fail-over has aborted. With the second, followers
+/// outside the ISR have compacted records that the rejoin removes.
+#[test]
+fn a_rejoin_keeps_the_records_of_compacted_topics() {
+    for seed in [3013, 5018] {
+        assert_eq!(seeds::outcome(disaster_with_life, seed, Broken::default()).broken, [""; 0], "{seed}");
+    }
+}
+
 #[test]
 fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
     let hasty = |seed, broken| {

@@ -103,3 +103,9 @@ fn migration(seed: u64, broken: Broken) -> Outcome {
 fn sim_a_migration_keeps_what_the_source_has_promised() {
     seeds::check(migration, 16, &[CUT_OVER], 1);
 }
+
+/// With this seed, a broker is down when the copies become outdated.
+#[test]
+fn a_follower_that_returns_has_no_deleted_keys_of_an_outdated_copy() {
+    assert_eq!(seeds::outcome(migration, 5011, Broken::default()).broken, [""; 0]);
+}
