@@ -353,7 +353,7 @@ impl<'a> Cutover<'a> {
         offsets(self.client, &self.partitions).await
     }
 
-    /// Checks for records or partitions that were added at the source at the last moment.
+    /// Checks for records, partitions or topics that the source got at the last moment.
     async fn check_complete(&self) -> Result<(), AdminError> {
         let Some((source, mirror)) = &self.source else { return Ok(()) };
         let ends = offsets(self.client, &self.partitions).await?;
@@ -361,6 +361,12 @@ impl<'a> Cutover<'a> {
             return Err(AdminError::new(ErrorKind::Conflict, why));
         }
         let there = source.metadata(None).await?.topics;
+        if let Some(name) = source::recreated(self.client, &there).await?.intersection(&self.topics).next() {
+            let why = format!("topic {name} was deleted and created again at the source");
+            return Err(AdminError::new(ErrorKind::Conflict, why)
+                .about(format!("topic {name}"))
+                .with_advice("; see `weir mirror describe` for the state of its copy"));
+        }
         let count = |topic: &Str| self.partitions.iter().filter(|(of, _)| of == topic).count();
         let is_larger = |topic: &&protocol::messages::metadata_response::MetadataResponseTopic| {
             let name = topic.name.as_ref().filter(|name| self.topics.contains(*name));

@@ -10,7 +10,7 @@ use metadata::Mirror;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::ownership::SCHEMAS_TOPIC;
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::{CollectMap, ErrorCode, Str};
+use protocol::{CollectMap, ErrorCode, Str, Uuid};
 
 use super::{Known, all_known};
 use crate::AdminError;
@@ -182,6 +182,22 @@ async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, AdminE
         (false, true) => Counterpart::CutOver,
         (false, false) => Counterpart::Other,
     })
+}
+
+/// The topics of the source, `there`, that were deleted and created again since this cluster began to copy them.
+pub async fn recreated(
+    client: &Client,
+    there: &[MetadataResponseTopic],
+) -> Result<BTreeSet<Str>, AdminError> {
+    let copied_ids = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
+    let with_other_id = |topic: &MetadataResponseTopic| {
+        let name = topic.name.as_ref()?;
+        let copied_id: Uuid = copied_ids.get(name)?.parse().ok()?;
+        // Kafka before 2.8 has no topic ids.
+        let are_known = !copied_id.is_zero() && !topic.topic_id.is_zero();
+        (are_known && copied_id != topic.topic_id).then(|| name.clone())
+    };
+    Ok(there.iter().filter_map(with_other_id).collect())
 }
 
 pub async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, AdminError> {

@@ -109,3 +109,9 @@ fn sim_a_migration_keeps_what_the_source_has_promised() {
 fn a_follower_that_returns_has_no_deleted_keys_of_an_outdated_copy() {
     assert_eq!(seeds::outcome(migration, 5011, Broken::default()).broken, [""; 0]);
 }
+
+/// With this seed, the source deletes and creates a topic just before the cut-over.
+#[test]
+fn a_cut_over_does_not_release_the_copy_of_a_topic_that_the_source_has_deleted() {
+    assert_eq!(seeds::outcome(migration, 8006, Broken::default()).broken, [""; 0]);
+}

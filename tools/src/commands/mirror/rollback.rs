@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR, TOPIC_SOURCE_ID};
-use protocol::{CollectMap, Str, Uuid};
+use protocol::{CollectMap, Str};
 use wire::client::NamedPartition;
 
 use super::carry::Carrier;
@@ -109,17 +109,13 @@ async fn skip_missing(
     partitions: &mut Vec<NamedPartition>,
 ) -> Result<Vec<String>, String> {
     let there = source.metadata(None).await?.topics;
+    let recreated = admin::mirrors::source::recreated(client, &there).await?;
     let there = there.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect_map();
-    let former_ids = configs::of_all_topics(client, TOPIC_SOURCE_ID).await?;
     let mut notes = BTreeMap::new();
     for (name, index) in partitions.iter() {
-        let former_id =
-            former_ids.get(name).and_then(|id| id.parse::<Uuid>().ok()).filter(|id| !id.is_zero());
         let why = match there.get(name) {
             None => "the source has no such topic, or its user may not describe it",
-            Some(topic) if !topic.topic_id.is_zero() && former_id.is_some_and(|id| id != topic.topic_id) => {
-                "it was deleted and created again at the source"
-            }
+            Some(_) if recreated.contains(name) => "it was deleted and created again at the source",
             Some(topic) if topic.partitions.len() <= *index as usize => {
                 "it has fewer partitions at the source; add them there, and run the command again"
             }
