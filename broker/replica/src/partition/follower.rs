@@ -238,8 +238,9 @@ impl Partition {
         leader_epoch: i32,
         (start, end): (Offset, Offset),
     ) -> Result<(), FollowError> {
-        let is_behind_start = start > self.offsets().log_end;
-        if is_behind_start {
+        // This includes a log that ends at `start`, because an emptied leader no longer knows its last epoch.
+        let has_only_deleted_records = self.offsets().log_end <= start;
+        if has_only_deleted_records {
             return self.restart_at(leader_epoch, start).await;
         }
         // A copy has the epochs of its source.

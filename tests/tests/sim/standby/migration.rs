@@ -110,6 +110,12 @@ fn a_follower_that_returns_has_no_deleted_keys_of_an_outdated_copy() {
     assert_eq!(seeds::outcome(migration, 5011, Broken::default()).broken, [""; 0]);
 }
 
+/// With this seed, the leader of a copy starts again at a later offset than the logs of its followers.
+#[test]
+fn followers_follow_a_copy_that_starts_again_within_their_logs() {
+    assert_eq!(seeds::outcome(migration, 10038, Broken::default()).broken, [""; 0]);
+}
+
 /// With this seed, the source deletes and creates a topic just before the cut-over.
 #[test]
 fn a_cut_over_does_not_release_the_copy_of_a_topic_that_the_source_has_deleted() {
