@@ -265,12 +265,7 @@ async fn apply_response(
             }
         }
         ErrorCode::None => match is_outdated(copying, &item, &data).await {
-            Some(true) if !partition.has_all_in_sync() => Err(NotCopied::ReplicaMissing),
-            Some(true) => {
-                let here = item.log_end;
-                let start = Offset(data.log_start_offset.max(0));
-                mend(copying, &item, Divergence::Outdated { here }, start).await
-            }
+            Some(true) => copy_again(copying, &item, Offset(data.log_start_offset.max(0))).await,
             Some(false) => append(copying, &item, data).await.map(|()| None),
             None => Err(NotCopied::UnknownPause),
         },
@@ -315,6 +310,14 @@ async fn apply_response(
         }
     }
     (None, false)
+}
+
+/// Empties an outdated copy, whose source begins at `start`.
+async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result<Skip, NotCopied> {
+    if !item.followed.partition.has_all_in_sync() {
+        return Err(NotCopied::ReplicaMissing);
+    }
+    mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await
 }
 
 /// Why a copy made no progress.
