@@ -314,7 +314,7 @@ async fn apply_response(
 
 /// Empties an outdated copy, whose source begins at `start`.
 async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result<Skip, NotCopied> {
-    if !item.followed.partition.has_all_in_sync() {
+    if !item.followed.partition.has_all_followers() {
         return Err(NotCopied::ReplicaMissing);
     }
     mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await
@@ -335,7 +335,7 @@ enum NotCopied {
         "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
     )]
     UnknownPause,
-    #[error("the copy may have missed tombstones, and is copied again when all its replicas are in sync")]
+    #[error("the copy may have missed tombstones, and is copied again when all its replicas are back")]
     ReplicaMissing,
 }
 

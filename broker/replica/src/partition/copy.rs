@@ -226,9 +226,16 @@ impl Partition {
         awaits
     }
 
-    /// Whether each replica would notice now that this log is emptied.
-    pub fn has_all_in_sync(&self) -> bool {
-        !self.state().membership.is_under_replicated()
+    /// Whether each replica would notice now that this log is emptied. The ISR alone does not show that: if this log
+    /// was cut within a gap, a follower that has started again cannot reach its end.
+    pub fn has_all_followers(&self) -> bool {
+        let state = self.state();
+        let now = state.context.clock.now();
+        state.replication.followers.iter().all(|(id, follower)| {
+            let is_fetching =
+                follower.log_end.is_some() && now - follower.contact_at <= state.context.lag_max;
+            state.membership.isr.contains(&id) || is_fetching
+        })
     }
 
     /// Registers a batch that is forwarded to the source. Returns None if this broker does not lead a copy or the copy
