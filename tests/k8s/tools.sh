@@ -36,7 +36,7 @@ chart_tools() {
   have helm || packaged_helm || go_install helm helm.sh/helm/v3/cmd/helm@v$HELM_3
   go_install kubeconform github.com/yannh/kubeconform/cmd/kubeconform@v0.8.0
   have untt || unit_tester
-  [ -e "$home/schemas/crd/certificate_v1.json" ] || schemas
+  [ -e "$home/schemas/crd/servicemonitor_v1.json" ] || schemas # the last file that it writes
 }
 
 packaged_helm() {
