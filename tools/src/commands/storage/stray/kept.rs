@@ -1,18 +1,21 @@
 //! Recovers a topic that was deleted at the primary of a pair, or ends its grace period. Its logs are stray logs.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use admin::AdminError;
 use admin::client::{Client, check_code};
 use admin::configs::{self, Entity, EntityKind, SET, alterable};
 use admin::offsets::{self, LATEST};
 use admin::topics::{creatable, create_request};
 use admin::transactions::open;
+use admin::wait_limit::WaitLimit;
 use metadata::deletions::KeptTopic;
 use metadata::mirrors::TOPIC_SOURCE_ID;
-use protocol::Str;
 use protocol::messages::DeleteTopicsRequest;
 use protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::{ErrorCode, Str};
 
 use super::adopt::{self, KEEP_EVERYTHING};
 use super::{Found, Stray};
@@ -156,9 +159,23 @@ impl Recovery {
     }
 }
 
+/// Waits for the leaders of a new topic. The broker that responds may not have applied its creation yet.
+async fn await_created(client: &Client, topic: &str) -> Result<(), AdminError> {
+    let clock = client.host.clock();
+    let deadline = WaitLimit { timeout: Some(client.timeout) }.deadline(clock.now());
+    loop {
+        let found = client.topic(topic).await;
+        let is_unknown =
+            found.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition));
+        if !is_unknown || !deadline.pause(clock, Duration::ZERO).await {
+            return found.map(drop);
+        }
+    }
+}
+
 /// Leaves out the partitions that an earlier run has filled. Returns false if one of them has a longer log now.
 async fn adopt_logs(client: &Client, topic: &str, logs: BTreeMap<i32, Stray>) -> Result<bool, String> {
-    client.topic(topic).await?;
+    await_created(client, topic).await?;
     let keys: Vec<_> = logs.keys().map(|index| (Str::from(topic), *index)).collect();
     let ends = offsets::at(client, &keys, LATEST).await?;
     let end_of = |it: &Stray| ends.get(&(Str::from(topic), it.log.partition_index)).copied().unwrap_or(0);
