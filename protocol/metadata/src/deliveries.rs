@@ -18,6 +18,7 @@ use protocol::access::Principal;
 
 pub use self::selection::{Selection, SelectionError};
 use crate::configs::{ResourceType, Values};
+use crate::features::Features;
 use crate::{ConfigResource, Image};
 
 pub const TOPIC: &str = "topic";
@@ -278,6 +279,33 @@ fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
         TO | "table" | "schema" | "database" => value.contains("!{"),
         _ => OF_WEIR_VERSION_3.split(' ').any(|new| new == name),
     };
+    first_changed(present, values, is_new)
+}
+
+/// A setting that release 0.3 would stop a delivery for.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0} is not possible while the upgrade can be rolled back: first run `weir cluster features set weir.version=4`"
+)]
+pub struct NeedsFormats4(String);
+
+/// `values` is the result of `decide_change`. A stored setting may stay or be deleted at any level.
+pub fn check_formats_4(features: &Features, present: &Values, values: &Values) -> Result<(), NeedsFormats4> {
+    let is_new = |name: &str, value: &str| match name {
+        "nested.values" => true,
+        "key.check" => value.trim().eq_ignore_ascii_case("record"),
+        // It has a lookahead or a lookbehind.
+        TOPIC_PATTERN => crate::mirrors::whole(value.trim()).is_err(),
+        _ => name.starts_with("column.types.") || name.starts_with("key.fields."),
+    };
+    match first_changed(present, values, is_new) {
+        Some(what) if !features.has_weir_formats_4() => Err(NeedsFormats4(what)),
+        _ => Ok(()),
+    }
+}
+
+/// The first setting with a new value that `is_new` accepts, as a message may show it.
+fn first_changed(present: &Values, values: &Values, is_new: impl Fn(&str, &str) -> bool) -> Option<String> {
     let mut changed = values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
     changed.find(|(name, value)| is_new(name.as_str(), value.as_str())).map(|(name, value)| {
         if is_secret(name, value) { name.to_string() } else { format!("{name}={value}") }

@@ -181,3 +181,27 @@ fn a_pattern_leaves_out_topics_with_a_lookahead_or_a_lookbehind() {
     }
     assert!(Selection::new("d", "", r"shop\.(?!audit).*", "").is_err());
 }
+
+#[test]
+fn settings_that_release_0_3_rejects_need_level_4() {
+    let check = |level, present: &Values, settings: &[&str]| {
+        let mut features = Features::default();
+        features.set(&Str::from_static(crate::features::WEIR_VERSION), level);
+        check_formats_4(&features, present, &change(present, "alice", settings).unwrap())
+    };
+    let old = change(&Values::new(), "alice", &["topic.pattern=a.*", "to=http://a"]).unwrap();
+    for setting in [
+        "nested.values=json",
+        "column.types.a=n:double",
+        "key.fields.a=id",
+        "key.check=record",
+        "topic.pattern=(?!ab).*",
+        "topic.pattern=.*(?<!b)",
+    ] {
+        assert_eq!(check(3, &old, &[setting]), Err(NeedsFormats4(setting.to_owned())));
+        assert_eq!(check(4, &old, &[setting]), Ok(()));
+        assert_eq!(check(3, &change(&old, "alice", &[setting]).unwrap(), &["paused=true"]), Ok(()));
+    }
+    let released = ["column.types=n:double", "key.fields=id", "key.check=true", r"topic.pattern=\Qa.\E(.*)"];
+    assert_eq!(check(3, &old, &released), Ok(()));
+}

@@ -298,9 +298,12 @@ impl Dispatcher {
         let changes = (call.changes.iter())
             .map(|(name, value)| (name.as_str().into(), value.as_deref().map(Str::from)))
             .collect();
-        let has_formats_3 = (self.context.image)().features.has_weir_formats_3();
+        let image = (self.context.image)();
+        let has_formats_3 = image.features.has_weir_formats_3();
         let values = deliveries::decide_change(&call.name, &present, &changes, &author, has_formats_3)
             .map_err(Refusal::Invalid)?;
+        deliveries::check_formats_4(&image.features, &present, &values)
+            .map_err(|why| Refusal::Invalid(why.to_string()))?;
         Ok(Delivery { name: Str::from(call.name.as_str()), values: Arc::new(values) })
     }
 
