@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
+use rows::Column;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -50,6 +51,9 @@ struct LogFile {
 #[derive(Clone, Default, Deserialize, Serialize)]
 struct Head {
     topic_id: String,
+    /// The names of the key's columns. Release 0.3 does not store them.
+    #[serde(default)]
+    key: Vec<String>,
     ends: BTreeMap<i32, i64>,
     truncate: Option<LastChange>,
     files: Vec<LogFile>,
@@ -109,22 +113,26 @@ fn kept_files(files: &[LogFile], entries: usize, now_ms: i64) -> usize {
 }
 
 impl Table {
-    /// `starts` has the first offsets of the next changes. The log starts afresh for another topic id, and after a reset
-    /// to earlier offsets.
+    /// `starts` has the first offsets of the next changes. The log starts afresh for another topic id or key, and after a
+    /// reset to earlier offsets.
     pub async fn load_log(
         &mut self,
         base: &Metadata,
         name: &str,
         topic_id: &str,
+        key: &[Column],
         starts: &BTreeMap<i32, i64>,
     ) -> Result<(), Error> {
         let property = format!("{PROPERTY_PREFIX}{name}");
         let mut head: Head = base.parse_property(&property)?;
+        let key: Vec<_> = key.iter().map(|it| it.name.clone()).collect();
         if head.topic_id != topic_id
+            || !head.key.is_empty() && head.key != key
             || starts.iter().any(|(partition, start)| head.ends.get(partition) > Some(start))
         {
             head = Head { topic_id: topic_id.to_owned(), ..Head::default() };
         }
+        head.key = key;
         // A cancelled call leaves an empty cache.
         let ChangeLog { head: known, mut entries, .. } = std::mem::take(&mut self.change_log);
         let common = known.files.iter().zip(&head.files).take_while(|(known, file)| known == file).count();

@@ -305,9 +305,8 @@ async fn load_keys(
         for index in indexes {
             starts.entry(records[*index].partition).or_insert(records[*index].offset);
         }
-        table
-            .load_log(target.base, &format!("{delivery}.{}", plan.topic), &plan.topic_id.to_string(), &starts)
-            .await?;
+        let name = format!("{delivery}.{}", plan.topic);
+        table.load_log(target.base, &name, &plan.topic_id.to_string(), &target.key_columns, &starts).await?;
     }
     Ok(())
 }

@@ -230,3 +230,18 @@ fn key_fields_must_be_the_identifier_fields_of_a_filled_table() {
         });
     }
 }
+
+#[test]
+fn the_positions_of_a_former_key_hold_back_no_change_of_another_key() {
+    simulate(1, |_, context| async move {
+        for (partition, timestamp_ms, key, value) in
+            [(0, 100, "a", r#"{"a":1,"b":2}"#), (1, 50, "b", r#"{"a":3,"b":1}"#)]
+        {
+            let own = [("key.fields", key), ("table.identifier.fields", "false")];
+            let record = Record { timestamp_ms, ..record(partition, 0, None, Some(value)) };
+            let batch = batch(partition as u64, vec![record]);
+            assert_eq!(open(&[ORDERED, own].concat(), &context).write(&batch).await, Ok(Vec::new()));
+        }
+        assert_eq!(read(&context, &["a", "b"]).await, ["1 2", "3 1"]);
+    });
+}
