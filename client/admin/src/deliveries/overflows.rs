@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Description, is_default};
 
+const POSTGRES_NAME_BYTES_MAX: usize = 63;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OverflowedField {
@@ -72,12 +74,46 @@ impl Description {
         by_table.into_iter().map(problem).collect()
     }
 
+    /// The statements for the fields of one table. None if they cannot show the names as they are.
+    fn postgres_repair(&self, fields: &[&OverflowedField]) -> Option<String> {
+        let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+        // `OverflowedField::table` has only the parts of the name that are not constant.
+        let mut computed = fields.first()?.table.split('.');
+        let parts = ["schema", "table"].into_iter().filter_map(|name| self.settings.get(name));
+        let parts = parts.map(|it| if it.contains("!{") { computed.next() } else { Some(it.as_str()) });
+        let parts: Vec<_> = parts.collect::<Option<_>>()?;
+        let is_ambiguous = ["schema", "table"].iter().any(|name| self.setting(name).contains('.'));
+        let table = parts.into_iter().map(quoted).collect::<Vec<_>>().join(".");
+        let overflow = quoted(self.settings.get("overflow.column").map_or("_overflow", |it| it.trim()));
+        let names: Vec<_> = fields.iter().map(|it| it.field.as_str()).collect();
+        let can_be_column = |name: &&str| (1..=POSTGRES_NAME_BYTES_MAX).contains(&name.len());
+        let is_shown = names.iter().copied().chain([&*table, &*overflow]).all(is_quotable);
+        if is_ambiguous || !is_shown || !names.iter().all(can_be_column) {
+            return None;
+        }
+        let add = |name: &&str| format!("ADD IF NOT EXISTS {} jsonb", quoted(name));
+        let alter = |name: &&str| {
+            let column = quoted(name);
+            format!(
+                "ALTER {column} TYPE jsonb USING coalesce({overflow}::jsonb -> '{name}', to_jsonb({column}))"
+            )
+        };
+        let added = names.iter().map(add).collect::<Vec<_>>().join(", ");
+        let altered = names.iter().map(alter).collect::<Vec<_>>().join(", ");
+        Some(format!("ALTER TABLE {table} {added}; ALTER TABLE {table} {altered}"))
+    }
+
     fn repair(&self, fields: &[&OverflowedField]) -> String {
         let name = &self.name;
         let warning =
             if self.waiting_dead_letters > 0 { ", which also dismisses the dead letters" } else { "" };
         let dismiss = format!("`weir delivery dismiss {name}`{warning}");
         let to = self.setting("to");
+        if let Some(statements) = self.postgres_repair(fields).filter(|_| to.starts_with("postgres")) {
+            return format!(
+                "to store all values as JSON in their columns, run `{statements}`; then run {dismiss}"
+            );
+        }
         if ["postgres", "redshift", "clickhouse"].iter().any(|kind| to.starts_with(kind)) {
             return format!(
                 "change the columns with ALTER TABLE, copy the values into them, and run {dismiss}"

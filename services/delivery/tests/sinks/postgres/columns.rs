@@ -1,5 +1,7 @@
 //! How values reach new and existing tables of a real PostgreSQL.
 
+use admin::deliveries::{Description, OverflowedField};
+
 use delivery::destination::Failure;
 use delivery::destinations::postgres;
 use futures_util::future::join_all;
@@ -307,4 +309,23 @@ async fn rounding_assigns_typed_values_as_the_server_does(server: &Server) {
         .sql("INSERT INTO narrow SELECT timestamp '1969-12-31 23:59:59.999', 2.5::float8, 2.5, 'ä    '")
         .await;
     assert_eq!(server.sql("SELECT count(*) FROM narrow GROUP BY d, f, n, v").await, "2");
+}
+
+#[tokio::test]
+async fn the_statements_of_an_overflow_problem_bring_the_values_into_their_columns() {
+    let Some(server) = Server::start() else { return };
+    let batch = batch_of(0, 0, &[r#"{"id":1,"n":1,"e":1}"#, r#"{"id":2,"n":"x","e":2,"E":3}"#]);
+    assert_eq!(open(server.port, "Mixed", &[NEW]).write(&batch).await, Ok(vec![]));
+    let field = |(field, rows)| OverflowedField { table: "Mixed".into(), field, rows, topic: String::new() };
+    let settings = [("to", "postgres://db"), ("schema", "public"), ("table", "!{topic:1}")];
+    let description = Description {
+        settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        overflowed_fields: batch.overflows.counts(|_| true).into_iter().map(field).collect(),
+        ..Description::default()
+    };
+    server.sql(description.overflow_problems()[0].split('`').nth(1).unwrap()).await;
+    let later = batch_of(1, 2, &[r#"{"id":3,"n":[],"E":4}"#]);
+    assert_eq!(open(server.port, "Mixed", &[NEW]).write(&later).await, Ok(vec![]));
+    let rows = server.sql(r#"SELECT n, e, "E" FROM "Mixed" ORDER BY id"#).await;
+    assert_eq!(rows, r#"1|1|-;"x"|2|3;[]|-|4"#);
 }
