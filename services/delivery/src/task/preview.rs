@@ -20,6 +20,7 @@ use super::{Task, TaskError, reset};
 use crate::batch::{Batch, Decoded, Decoder, Plan, Record};
 use crate::changes::{Change, Mode};
 use crate::destination::{Destination, Failure, Forecast, ForecastColumn};
+use crate::destinations::Fields;
 use crate::function::Function;
 use crate::function::transform::Verdict;
 
@@ -27,8 +28,10 @@ use crate::function::transform::Verdict;
 const BYTES_MAX: usize = 1 << 20;
 const TOPICS_MAX: usize = 10;
 const NOTES_MAX: usize = 50;
-/// Enough to find a table for the test, if only records can name one.
-const RECORDS_FOR_TEST: usize = 3;
+/// If only records name the tables, a test reads this many to find them.
+const RECORDS_FOR_TEST: usize = 1000;
+/// Enough to find a table that the test of the destination can use.
+const TABLES_FOR_TEST: usize = 3;
 
 /// The first records of a topic.
 struct Sample {
@@ -45,8 +48,8 @@ struct DryRun {
     task: Arc<Shared>,
     /// With routes, it is that of the latest table.
     destination: Box<dyn Destination>,
-    /// Those that the delivery would read.
-    topics: Vec<String>,
+    /// The topic and the fields of each known table of a delivery with routes.
+    tables: Vec<(String, Fields)>,
     trial: Trial,
 }
 
@@ -58,7 +61,7 @@ impl Task {
         let deadline = clock.now() + TRIAL_TIME_MAX;
         let (task, destination) = Shared::new(self);
         let needs_records = count == 0 && task.splits_batches() && task.transform.is_none();
-        let mut run = DryRun { task, destination, topics: Vec::new(), trial: Trial::default() };
+        let mut run = DryRun { task, destination, tables: Vec::new(), trial: Trial::default() };
         let read = Box::pin(run.read(if needs_records { RECORDS_FOR_TEST } else { count }, is_reset));
         let late = |_| TaskError::Unavailable("the topic cannot be read in time".to_owned());
         let samples = clock.timeout_at(deadline, read).await.map_err(late)??;
@@ -96,7 +99,9 @@ impl DryRun {
                 self.destination = first;
             }
         }
-        self.topics = selected.keys().cloned().collect();
+        if !self.task.splits_batches() {
+            self.tables = selected.keys().map(|topic| (topic.clone(), Fields::new())).collect();
+        }
         Ok(selected)
     }
 
@@ -137,12 +142,13 @@ impl DryRun {
 
     async fn try_all(&mut self, samples: Vec<Sample>, count: usize) -> Result<(), TaskError> {
         let shown_max = count / samples.len().max(1);
+        let tables_max = if count == 0 { TABLES_FOR_TEST } else { usize::MAX };
         for mut sample in samples {
             let outcomes = match self.destination.function() {
                 Some(function) => {
                     Box::pin(self.try_events(&function.for_topic(&sample.topic), &sample)).await?
                 }
-                None => Box::pin(self.try_sample(&mut sample)).await?,
+                None => Box::pin(self.try_sample(&mut sample, tables_max)).await?,
             };
             let topic = if self.task.definition.has_pattern() { sample.topic } else { String::new() };
             let mut shown = [0; 2];
@@ -179,28 +185,28 @@ impl DryRun {
 
     /// A declaration applies to the tables of all topics, so the error names each one that cannot follow it.
     async fn check_declarations(&mut self) -> Result<(), Failure> {
-        if self.task.routes.is_none() || self.task.splits_batches() {
+        if self.task.routes.is_none() {
             return self.destination.check_declarations().await;
         }
         let task = &*self.task;
-        let checks = self.topics.iter().filter_map(|topic| {
-            let mut destination = tables::open(task, topic, &[]).ok()?;
+        let checks = self.tables.iter().filter_map(|(topic, fields)| {
+            let mut destination = tables::open(task, topic, fields).ok()?;
             let check = async move { destination.check_declarations().await };
-            Some(task.in_turn(Box::pin(check)).map(move |result| (topic, result)))
+            Some(task.in_turn(Box::pin(check)).map(move |result| (task.table_name(topic, fields), result)))
         });
         let mut refusals = Vec::new();
-        for (topic, result) in join_all(checks.collect::<Vec<_>>()).await {
+        for (name, result) in join_all(checks.collect::<Vec<_>>()).await {
             match result {
-                Err(Failure::Refused(why)) => {
-                    refusals.push(format!("{}: {why}", task.table_name(topic, &[])))
-                }
+                Err(Failure::Refused(why)) => refusals.push(format!("{name}: {why}")),
                 result => result?,
             }
         }
         if refusals.is_empty() {
             return Ok(());
         }
-        refusals.push("column.types.TOPIC declares the types of only one topic".to_owned());
+        if task.definition.has_pattern() {
+            refusals.push("column.types.TOPIC declares the types of only one topic".to_owned());
+        }
         Err(Failure::Refused(refusals.join("; ")))
     }
 
@@ -213,7 +219,8 @@ impl DryRun {
         Ok(outcomes)
     }
 
-    async fn try_sample(&mut self, sample: &mut Sample) -> Result<Outcomes, TaskError> {
+    /// Only `tables_max` tables get a forecast.
+    async fn try_sample(&mut self, sample: &mut Sample, tables_max: usize) -> Result<Outcomes, TaskError> {
         let task = Arc::clone(&self.task);
         let plan = plan_of(&task, sample);
         let Sample { topic, starts, pending, .. } = sample;
@@ -246,6 +253,10 @@ impl DryRun {
             history: 0,
             overflows: Default::default(),
         });
+        if task.splits_batches() {
+            self.tables.extend(parts.iter().map(|part| (topic.clone(), part.fields.clone())));
+        }
+        parts.truncate(tables_max);
         for part in &mut parts {
             self.try_part(part).await;
             for row in &part.batch.records {

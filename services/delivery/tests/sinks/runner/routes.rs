@@ -233,3 +233,16 @@ async fn check_one_task_has_all_partitions(topic: &str, topic_pattern: &str) {
     until(async || counts().iter().sum::<u64>() == 2).await;
     assert!(counts().contains(&2));
 }
+
+#[tokio::test]
+async fn a_declaration_is_checked_against_each_table_that_the_records_name() {
+    let mut node = Node::start(1, &[]).await;
+    let (_lake, to) = lake_for(&mut node);
+    let settings = [("to", to.as_str()), ("prefix", "")];
+    let event = |table: &str| format!(r#"{{"t":"{table}","{table}":1}}"#);
+    node.append("t", &["a", "b", "c", "d", "e"].map(event)).await;
+    Running::start(node.task(&settings)).until(|status| status.records == 5).await;
+    let declared = [&settings[..], &[("column.types", "a:date, e:date")]].concat();
+    let error = node.task(&declared).try_out(0, false).await.unwrap().destination_error.unwrap();
+    assert!(error.contains(r#"/a: the column "a""#) && error.contains(r#"/e: the column "e""#), "{error}");
+}
