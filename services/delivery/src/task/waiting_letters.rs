@@ -28,8 +28,9 @@ struct Counter {
     topic_id: Uuid,
     /// By partition: the offsets that are counted, and their letters.
     counted: BTreeMap<i32, (Range<i64>, u64)>,
-    /// The owner needs the permissions for the letters only for a resend. Each further refusal would be audited.
-    is_denied: bool,
+    /// Usually the owner lacks the permissions for the letters, which only a resend needs. Each further refusal would be
+    /// audited, so the offsets count as letters until the task restarts, as it does for a resend or a dismissal.
+    is_unreadable: bool,
 }
 
 /// It never returns.
@@ -89,9 +90,9 @@ impl Counter {
         if starts == ends {
             return Ok(0);
         }
-        if !self.is_denied {
+        if !self.is_unreadable {
             match self.read(task, input, &starts, &ends).await {
-                Err(TaskError::Stopped(_)) => self.is_denied = true,
+                Err(TaskError::Stopped(_)) => self.is_unreadable = true,
                 result => return result,
             }
         }
