@@ -94,7 +94,7 @@ impl Type {
         }
     }
 
-    pub(crate) fn is_nested(&self) -> bool {
+    pub fn is_nested(&self) -> bool {
         matches!(self, Type::List(_) | Type::Map(_) | Type::Struct(_))
     }
 }

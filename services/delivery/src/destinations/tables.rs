@@ -163,6 +163,8 @@ pub(super) struct TableColumn {
     /// A delivery has chosen its type.
     pub(super) is_added: bool,
     pub(super) is_widenable: bool,
+    /// It was not created for nested values. ClickHouse has one type for text, bytes and JSON.
+    pub(super) is_scalar: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -186,7 +188,9 @@ impl Table {
     pub(super) fn push(&mut self, column: TableColumn) {
         self.positions.insert(column.name.clone(), self.columns.len());
         self.lower_positions.entry(column.name.to_lowercase()).or_insert(self.columns.len());
-        self.row_columns.push(Column::new(&column.name, column.kind.row_type()));
+        let is_text = column.is_scalar && *column.kind.without_null() == Kind::Bytes { length: None };
+        let kind = if is_text { Type::String } else { column.kind.row_type() };
+        self.row_columns.push(Column::new(&column.name, kind));
         self.columns.push(column);
     }
 

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use delivery::destination::{Destination, Failure};
 use delivery::destinations::clickhouse;
 
-use crate::sinks::{indexes, later};
+use crate::sinks::{indexes, later, values};
 use crate::support::{self, batch, batch_of, record};
 
 struct Server {
@@ -64,13 +64,16 @@ impl Drop for Server {
 }
 
 #[tokio::test]
-async fn a_query_returns_each_value_of_json_or_the_delivery_names_its_field() {
+async fn a_query_returns_each_value_or_the_delivery_names_its_field() {
     let Some(server) = Server::start() else { return };
-    for mut topic in host::sim::seeds(2).map(crate::sinks::values::Topic::of_json) {
-        let table = topic.name.clone();
-        let reported = topic.deliver(|| server.open_with(&table, &[])).await;
-        let settings = "SETTINGS output_format_json_quote_64bit_integers = 0";
-        topic.check(&server.sql(&format!("SELECT * FROM {table} {settings} FORMAT JSONEachRow")), reported);
+    for (mode, settings) in [("appends", values::APPENDS), ("upserts", values::UPSERTS)] {
+        for mut topic in values::Topic::all() {
+            let table = format!("{}_{mode}", topic.name);
+            let reported = topic.deliver(|| server.open_with(&table, &settings[1..])).await;
+            let rows = if mode == "upserts" { format!("{table} FINAL") } else { table };
+            let format = "SETTINGS output_format_json_quote_64bit_integers = 0 FORMAT JSONEachRow";
+            topic.check(&server.sql(&format!("SELECT * FROM {rows} {format}")), reported);
+        }
     }
 }
 

@@ -93,7 +93,7 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    pub(super) fn of_json(seed: u64) -> Topic {
+    fn of_json(seed: u64) -> Topic {
         let mut dice = Dice(seed);
         let record = |id| {
             let mut record = json!({"id": id});
@@ -136,6 +136,17 @@ impl Topic {
             }
         }
         topics
+    }
+
+    /// A document has the JSON of its own schema: bytes in Base64, and all digits of a time.
+    pub(super) fn expect_documents(&mut self) {
+        for (_, record) in self.records.iter_mut().filter(|_| !self.schemas.is_empty()) {
+            match record["v"].as_str() {
+                Some("b") => record["v"] = json!("Yg=="),
+                Some(time) if time.ends_with(".123456") => record["v"] = json!(format!("{time}789")),
+                _ => {}
+            }
+        }
     }
 
     async fn batch(&self, number: u64, offsets: std::ops::Range<usize>) -> Batch {
@@ -221,7 +232,8 @@ fn has(stored: &Value, aside: &Value, produced: &Value) -> bool {
         }
         (Value::Number(own), Value::Number(number)) => own.as_f64() == number.as_f64(),
         (Value::String(time), Value::String(wanted)) if wanted.starts_with(SECOND) => {
-            time.replace(' ', "T").split('+').next() == Some(wanted)
+            let time = time.replace(' ', "T");
+            time.split(['+', 'Z']).next().map(|it| it.trim_end_matches(".000000")) == Some(wanted)
         }
         _ if stored == produced => true,
         // A column of JSON, or of text.

@@ -14,6 +14,8 @@ use crate::destinations::tables::{
 
 /// The least number of parts whose tokens a table must remember.
 const WINDOW_MIN: u64 = 100;
+/// Replaces `COLUMN_COMMENT` for a `String` that does not hold JSON.
+const TEXT_COMMENT: &str = "Added by Weir for text";
 
 /// A table as the server has it.
 #[derive(Default)]
@@ -128,7 +130,7 @@ impl ClickHouse {
                 stored.table.key.push(name.clone());
             }
             stored.types.parents.extend(name.match_indices('.').map(|(at, _)| name[..at].to_owned()));
-            let is_added = comment == COLUMN_COMMENT;
+            let is_added = comment == COLUMN_COMMENT || comment == TEXT_COMMENT;
             let has_default = !default_kind.is_empty();
             let is_widenable = is_added && is_key != "1" && is_partitioning != "1";
             stored.table.push(TableColumn {
@@ -138,6 +140,7 @@ impl ClickHouse {
                 has_default,
                 is_added,
                 is_widenable,
+                is_scalar: comment == TEXT_COMMENT,
                 ..Default::default()
             });
         }
@@ -232,23 +235,29 @@ impl ClickHouse {
         Ok(expressions)
     }
 
+    /// Of a column that a delivery adds or widens.
+    fn definition(&self, TableColumn { name, sql_type, is_scalar, .. }: &TableColumn) -> String {
+        let comment = if *is_scalar && sql_type.contains("String") { TEXT_COMMENT } else { COLUMN_COMMENT };
+        let comment =
+            if self.rules.has_new_defaults { format!(" COMMENT '{comment}'") } else { String::new() };
+        format!("{} {sql_type}{comment}", quoted(name, '`'))
+    }
+
     pub(super) async fn widen(&self, column: &TableColumn) -> Result<(), Failure> {
         let table = &self.name;
         let name = quoted(&column.name, '`');
         let sql_type = &column.sql_type;
         // The server changes the type first. If a stored value then failed, the column could not be read.
         self.server.execute(&format!("SELECT count(CAST({name} AS {sql_type})) FROM {table}")).await?;
-        self.server.execute(&format!("ALTER TABLE {table} MODIFY COLUMN {name} {sql_type}")).await
+        let widened = self.definition(&TableColumn { is_scalar: true, ..column.clone() });
+        self.server.execute(&format!("ALTER TABLE {table} MODIFY COLUMN {widened}")).await
     }
 
     /// Creates the table, or adds the columns that it lacks.
     pub(super) async fn change(&self, stored: &Stored, new: &Table) -> Result<(), Failure> {
         let name = &self.name;
-        let comment =
-            if self.rules.has_new_defaults { format!(" COMMENT '{COLUMN_COMMENT}'") } else { String::new() };
         let added = new.columns[stored.table.columns.len()..].iter();
-        let mut added: Vec<_> =
-            added.map(|it| format!("{} {}{comment}", quoted(&it.name, '`'), it.sql_type)).collect();
+        let mut added: Vec<_> = added.map(|it| self.definition(it)).collect();
         if stored.table.exists() {
             added.extend(self.lacks_positions(stored).then(|| position_column(None)));
             let added = added.join(", ADD COLUMN IF NOT EXISTS ");

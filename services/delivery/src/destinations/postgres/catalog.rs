@@ -241,6 +241,7 @@ impl Catalog {
                 has_default: has_default == "true",
                 is_required: is_required == "true",
                 is_added: relation.is_own,
+                is_scalar: true,
                 ..Default::default()
             };
             if let [cast, is_generated, is_identity, comment, is_used, is_owner] = rest {

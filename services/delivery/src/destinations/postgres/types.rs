@@ -116,7 +116,7 @@ impl Types {
     }
 
     fn has_arrays_of(&self, element: &Type) -> bool {
-        let is_nested = matches!(element, Type::Json | Type::List(_) | Type::Map(_) | Type::Struct(_));
+        let is_nested = *element == Type::Json || element.is_nested();
         self.product == Product::Postgres && self.has_new_defaults && !is_nested
     }
 }

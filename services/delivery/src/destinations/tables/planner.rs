@@ -404,7 +404,9 @@ impl<'a> Planner<'a> {
             None if value.is_null() => return Ok(()),
             None => self.dialect.new_type(inferred(value).as_ref(), is_key),
         };
-        let column = self.column(name, sql_type);
+        let kind = declared.map_or_else(|| inferred(value), |field| Some(field.kind.clone()));
+        let is_scalar = kind.is_none_or(|it| it != Type::Json && !it.is_nested());
+        let column = TableColumn { is_scalar, ..self.column(name, sql_type) };
         let checked = self.check(&column, value, draft, self.rules.fitting.rounds);
         // A value that goes to the overflow column may also be stored rounded.
         draft.added.push(column);

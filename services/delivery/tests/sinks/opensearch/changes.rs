@@ -256,7 +256,8 @@ async fn two_rows_cannot_share_a_key() {
 }
 
 async fn a_search_returns_each_value_or_a_rejection_names_its_field(search: &Search) {
-    for mut topic in host::sim::seeds(2).map(crate::sinks::values::Topic::of_json) {
+    for mut topic in crate::sinks::values::Topic::all() {
+        topic.expect_documents();
         topic.deliver_or_reject(search.open(&topic.name, &[])).await;
         let documents = search.documents(&topic.name).await;
         topic.check(&documents.iter().map(Value::to_string).collect::<String>(), Default::default());
