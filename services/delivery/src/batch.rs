@@ -147,6 +147,11 @@ pub trait Decoder: Send + Sync {
         false
     }
 
+    /// Whether plain JSON, or the result of the expression, is no object. Its row has it as the field `value`.
+    fn is_other_json(&self, _: &Record) -> bool {
+        false
+    }
+
     /// The SQL type at the source of a field that the row has as text or JSON.
     fn sql_type(&self, _: &Record, _field: &str) -> Option<&str> {
         None

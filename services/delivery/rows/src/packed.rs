@@ -1,22 +1,14 @@
-//! A compact form of a row that keeps the types of its values. It exists only in memory, so it may change.
+//! A compact form of a value that keeps its types. It exists only in memory, so it may change.
 
 use std::borrow::Cow;
 
 use crate::value::DEPTH_MAX;
-use crate::{Row, RowError, Value};
+use crate::{RowError, Value};
 
-pub fn pack(row: &Row<'_>, out: &mut Vec<u8>) {
-    pack_length(row.len(), out);
-    for (name, value) in row {
-        pack_bytes(name.as_bytes(), out);
-        pack_value(value, out);
-    }
-}
-
-pub fn unpack(bytes: &[u8]) -> Result<Row<'_>, RowError> {
+pub fn unpack(bytes: &[u8]) -> Result<Value<'_>, RowError> {
     let mut reader = Reader(bytes);
     reader
-        .row(0)
+        .value(0)
         .filter(|_| reader.0.is_empty())
         .ok_or_else(|| RowError("a packed row is invalid".to_owned()))
 }
@@ -38,7 +30,7 @@ fn tagged(tag: u8, out: &mut Vec<u8>) -> &mut Vec<u8> {
     out
 }
 
-fn pack_value(value: &Value<'_>, out: &mut Vec<u8>) {
+pub fn pack(value: &Value<'_>, out: &mut Vec<u8>) {
     match value {
         Value::Null => out.push(b'-'),
         Value::Boolean(flag) => out.extend([b'?', u8::from(*flag)]),
@@ -61,13 +53,19 @@ fn pack_value(value: &Value<'_>, out: &mut Vec<u8>) {
         Value::Bytes(bytes) => pack_bytes(bytes, tagged(b'b', out)),
         Value::List(items) => {
             pack_length(items.len(), tagged(b'[', out));
-            items.iter().for_each(|item| pack_value(item, out));
+            items.iter().for_each(|item| pack(item, out));
         }
         Value::Map(entries) => {
             pack_length(entries.len(), tagged(b'<', out));
-            entries.iter().flat_map(|(key, item)| [key, item]).for_each(|it| pack_value(it, out));
+            entries.iter().flat_map(|(key, item)| [key, item]).for_each(|it| pack(it, out));
         }
-        Value::Struct(row) => pack(row, tagged(b'{', out)),
+        Value::Struct(row) => {
+            pack_length(row.len(), tagged(b'{', out));
+            for (name, value) in row {
+                pack_bytes(name.as_bytes(), out);
+                pack(value, out);
+            }
+        }
     }
 }
 
@@ -102,10 +100,6 @@ impl<'a> Reader<'a> {
         (0..self.length()?).map(|_| read(self)).collect()
     }
 
-    fn row(&mut self, depth: usize) -> Option<Row<'a>> {
-        self.items(|reader| Some((reader.text()?, reader.value(depth)?)))
-    }
-
     fn value(&mut self, depth: usize) -> Option<Value<'a>> {
         Some(match self.byte().filter(|_| depth <= DEPTH_MAX)? {
             b'-' => Value::Null,
@@ -127,7 +121,7 @@ impl<'a> Reader<'a> {
             b'<' => {
                 Value::Map(self.items(|reader| Some((reader.value(depth + 1)?, reader.value(depth + 1)?)))?)
             }
-            b'{' => Value::Struct(self.row(depth + 1)?),
+            b'{' => Value::Struct(self.items(|reader| Some((reader.text()?, reader.value(depth + 1)?)))?),
             _ => return None,
         })
     }

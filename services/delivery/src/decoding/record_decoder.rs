@@ -88,7 +88,7 @@ impl RecordDecoder {
             envelope.remove_from(&mut output);
             markers.apply_to(&mut output)?;
             let mut packed = Vec::new();
-            rows::pack(&output.into_row("value"), &mut packed);
+            rows::pack(&output, &mut packed);
             Ok(Record { value: Some(packed.into_boxed_slice().into()), row: Some(number), ..record.clone() })
         });
         records.collect::<Result<_, _>>().map(Some)
@@ -105,7 +105,7 @@ impl RecordDecoder {
         let Some(data) = &record.value else { return Ok(None) };
         let (mut value, columns) = match self.settings.framing.split(record, Part::Value)? {
             Some(framed) => self.with_schema(framed, Part::Value)?,
-            None if record.row.is_some() => (Value::Struct(rows::unpack(data)?), None),
+            None if record.row.is_some() => (rows::unpack(data)?, None),
             None => {
                 if self.settings.mapping != Mapping::Basic
                     && let Some((payload, schema)) = self.connect.read(data)?
@@ -281,6 +281,20 @@ impl Decoder for RecordDecoder {
 
     fn has_expression(&self) -> bool {
         self.settings.expression.is_some()
+    }
+
+    fn is_other_json(&self, record: &Record) -> bool {
+        let only_filters = self.settings.expression.as_ref().is_none_or(|it| it.only_filters());
+        if only_filters && record.row.is_none() {
+            let is_object = record.value.as_ref().is_none_or(|it| it.trim_ascii_end().ends_with(b"}"));
+            return !is_object && !self.has_schema(record);
+        }
+        let Ok(Some(Input { value, .. })) = self.input(record) else { return false };
+        let output = match self.expression(record) {
+            Some(expression) => expression.run(value).unwrap_or_default(),
+            None => Some(value),
+        };
+        output.is_some_and(|it| !matches!(it, Value::Struct(_)))
     }
 
     fn has_schema(&self, record: &Record) -> bool {

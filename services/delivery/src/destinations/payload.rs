@@ -101,7 +101,9 @@ impl Payload {
         }
         let Some((row, _)) = self.row(batch, record)? else { return Ok(false) };
         match &row[..] {
-            [(_, value)] if self.keeps_shape && is_other_json(batch, record) => value.write_json(out),
+            [(name, value)] if name == "value" && self.keeps_shape && batch.decoder.is_other_json(record) => {
+                value.write_json(out)
+            }
             _ => rows::write_row(&row, out),
         }
         Ok(true)
@@ -112,13 +114,6 @@ impl Payload {
 pub(super) fn documents(record: &Record) -> Option<Vec<Record>> {
     let documents = json_documents(record.value.as_ref()?, PARTS_MAX).filter(|all| all.len() > 1)?;
     Some(documents.into_iter().map(|it| Record { value: Some(it), ..record.clone() }).collect())
-}
-
-/// Whether a valid record is plain JSON and no object. The decoder makes it the field `value` of a row.
-pub(super) fn is_other_json(batch: &Batch, record: &Record) -> bool {
-    record.value.as_ref().is_some_and(|it| !it.trim_ascii_end().ends_with(b"}"))
-        && !batch.decoder.has_expression()
-        && !batch.decoder.has_schema(record)
 }
 
 fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowError> {

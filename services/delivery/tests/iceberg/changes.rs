@@ -128,7 +128,7 @@ fn with_rows() -> Batch {
         batch_of(1, 1, &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3,"v":"x"}"#, r#"{"id":4}"#, r#"{"id":5}"#]);
     for (number, record) in (0..).zip(&mut batch.records[1..4]) {
         let mut packed = Vec::new();
-        rows::pack(&rows::parse_json(record.value.as_ref().unwrap()).unwrap().into_row(""), &mut packed);
+        rows::pack(&rows::parse_json(record.value.as_ref().unwrap()).unwrap(), &mut packed);
         *record = Record { offset: 2, row: Some(number), value: Some(packed.into()), ..record.clone() };
     }
     batch

@@ -86,7 +86,7 @@ fn stopping(batch: Batch) -> Batch {
 fn expanded(number: u64, values: &[&str]) -> Batch {
     let row = |(value, row): (&&str, u32)| {
         let mut packed = Vec::new();
-        rows::pack(&rows::parse_json(value.as_bytes()).unwrap().into_row("value"), &mut packed);
+        rows::pack(&rows::parse_json(value.as_bytes()).unwrap(), &mut packed);
         Record { row: Some(row), value: Some(packed.into()), ..support::record(0, 7, None, None) }
     };
     later(number as i64, support::batch(number, values.iter().zip(0..).map(row).collect()))

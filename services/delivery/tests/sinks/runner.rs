@@ -293,3 +293,18 @@ async fn a_backfill_reads_tiered_segments_in_batches_of_a_limited_size() {
     assert_eq!(node.lines().len(), 300);
     assert!(node.store.objects().values().all(|object| object.len() < 510_000));
 }
+
+#[tokio::test]
+async fn json_objects_have_the_result_of_an_expression_without_a_wrapper() {
+    for (jq, expands, expected) in [
+        (".a", "false", &[r#"[1,{"value":2}]"#][..]),
+        (".a[1]", "false", &[r#"{"value":2}"#]),
+        (".a[]", "true", &["1", r#"{"value":2}"#]),
+    ] {
+        let settings = [("defaults", "0.3"), ("jq", jq), ("jq.expand", expands)];
+        let node = Node::start(1, &settings).await;
+        node.append("t", &[r#"{"a":[1,{"value":2}]}"#]).await;
+        Running::start(node.task(&settings)).until(|status| status.records == 1).await;
+        assert_eq!(node.lines(), expected, "{jq}");
+    }
+}

@@ -10,7 +10,7 @@ fn a_packed_row_keeps_every_type_and_a_part_of_it_is_an_error() {
     let mut values = vec![plain.fit(&Type::Struct(columns), "row").unwrap()];
     values.push(Value::Number("1e400".into()));
     values.extend([254, 255, 256].map(|length| Value::Bytes(vec![255; length].into())));
-    let row = Value::List(values).into_row("all");
+    let row = Value::Struct(Value::List(values).into_row("all"));
     let mut bytes = Vec::new();
     pack(&row, &mut bytes);
     assert_eq!(unpack(&bytes), Ok(row));

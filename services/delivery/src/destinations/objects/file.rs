@@ -13,7 +13,7 @@ use super::Interruption;
 use super::compression::{Codec, Compressor};
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::payload::{Payload, documents, is_other_json};
+use crate::destinations::payload::{Payload, documents};
 use crate::fitting;
 use crate::options::{Choice, Flag, Options, Pairs, SettingError, settings};
 use crate::unpacking::{PARTS_MAX, json_documents};
@@ -210,7 +210,7 @@ impl Source<'_> {
         let mut convert = |record: &Record, writes: bool| -> Result<(), RowError> {
             let Some((row, _)) = self.payload.row(self.batch, record)? else { return Ok(()) };
             // The decoder has made a row of it, whose only field would be dropped.
-            if is_other_json(self.batch, record) {
+            if !self.batch.decoder.has_expression() && self.batch.decoder.is_other_json(record) {
                 return Err(RowError("the value is not a JSON object".to_owned()));
             }
             let row = projection.apply(row, columns)?;

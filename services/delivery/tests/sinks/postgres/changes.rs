@@ -245,7 +245,7 @@ async fn a_stop_commits_only_whole_records_before_it(server: &Server) {
     assert_eq!(indexes(&destination.write(&first).await.unwrap()), [1]);
     let row = |offset, row, n| {
         let mut packed = Vec::new();
-        rows::pack(&vec![("n".into(), rows::Value::Long(n))], &mut packed);
+        rows::pack(&rows::Value::Struct(vec![("n".into(), rows::Value::Long(n))]), &mut packed);
         Record { row: Some(row), value: Some(packed.into()), ..record(0, offset, None, None) }
     };
     let second =
