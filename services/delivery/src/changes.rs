@@ -230,19 +230,6 @@ fn field<'r, 'a>(row: &'r Row<'a>, name: &str) -> Option<&'r Value<'a>> {
     row.iter().find(|(it, _)| it == name).map(|(_, value)| value).filter(|value| **value != Value::Null)
 }
 
-/// Identifies a key within a batch; do not store it. The number 1 and the text "1" are the same key, because a key is
-/// often the text of a field.
-pub fn key_bytes(key: &Row<'_>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for (name, value) in key {
-        for part in [name.as_bytes(), &value_bytes(value)] {
-            bytes.extend((part.len() as u32).to_be_bytes());
-            bytes.extend(part);
-        }
-    }
-    bytes
-}
-
 /// The bytes of a `Bytes`, and the text of any other value.
 pub(crate) fn value_bytes<'v>(value: &'v Value<'_>) -> Cow<'v, [u8]> {
     match (value, value.text()) {

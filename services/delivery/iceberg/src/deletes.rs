@@ -79,7 +79,7 @@ impl Table {
                     ("pos".into(), Value::Long(*position)),
                 ];
                 writer
-                    .push(&row, None)
+                    .push(&row)
                     .map_err(|error| Error::Refused(format!("cannot write a delete file: {error}")))?;
             }
         }

@@ -122,7 +122,7 @@ impl<'a> Rewrite<'a> {
                             rounded = Some(name.clone());
                         }
                     }
-                    self.writer.push(&row, None)
+                    self.writer.push(&row)
                 })
                 .await?;
             if let Some(name) = rounded.take() {

@@ -52,24 +52,16 @@ impl Columns {
         Columns { count: count(&fields), fields, growth, schemas: Vec::new(), overflowed: Vec::new() }
     }
 
-    /// Makes room for a row and the columns of its schema, and returns whether the columns may have changed. After an
-    /// error they are unchanged. Every accepted row fits the final columns.
-    pub fn add(&mut self, row: &Row<'_>, schema: Option<&[Column]>) -> Result<bool, RowError> {
-        let schema = self.if_new(schema);
-        if schema.is_none() && fields_hold(&self.fields, row) {
-            return Ok(false);
-        }
-        Ok(self.change(&mut row.clone(), schema, &Rules::default())?)
-    }
-
-    /// Like `add`, but it also changes the row as the rules permit. A second call changes nothing.
+    /// Makes room for a row and the columns of its schema, changes the row as the rules permit, and returns whether the
+    /// columns may have changed. After an error they are unchanged. Every accepted row fits the final columns, and a
+    /// second call changes nothing.
     pub fn fit(
         &mut self,
         row: &mut Row<'_>,
         schema: Option<&[Column]>,
         rules: &Rules<'_>,
     ) -> Result<bool, RowError> {
-        let schema = self.if_new(schema);
+        let schema = schema.filter(|schema| !self.schemas.iter().any(|known| known == schema));
         self.overflowed.clear();
         let has_reserved = !rules.reserved.is_empty() && row.iter().any(|(name, _)| rules.is_reserved(name));
         if schema.is_none() && !has_reserved && fields_hold(&self.fields, row) {
@@ -87,10 +79,6 @@ impl Columns {
     /// types and the columns in `spared` stay.
     pub fn prefer_doubles(&mut self, spared: &[String]) {
         self.fields.iter_mut().filter(|draft| !spared.contains(&draft.name)).for_each(Draft::prefer_doubles);
-    }
-
-    fn if_new<'s>(&self, schema: Option<&'s [Column]>) -> Option<&'s [Column]> {
-        schema.filter(|schema| !self.schemas.iter().any(|known| known == schema))
     }
 
     fn change(

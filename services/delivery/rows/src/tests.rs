@@ -13,7 +13,35 @@ mod typed;
 
 use proptest::prelude::*;
 
-use crate::{Column, Row, Type, Value, parse_json};
+use crate::{Column, Columns, Compression, ParquetWriter, Row, RowError, Rules, Type, Value, parse_json};
+
+impl Columns {
+    /// Without rules.
+    fn add(&mut self, row: &Row<'_>, schema: Option<&[Column]>) -> Result<bool, RowError> {
+        self.fit(&mut row.clone(), schema, &Rules::default())
+    }
+
+    /// Writes a row to a file whose columns follow these.
+    fn write(&mut self, writer: &mut ParquetWriter, mut row: Row<'_>, rules: &Rules<'_>) {
+        if self.fit(&mut row, None, rules).unwrap() {
+            writer.grow(self.to_vec());
+        }
+        writer.push(&row).unwrap();
+    }
+}
+
+/// A file that gets the columns of its rows.
+struct Growing(Columns, ParquetWriter);
+
+impl Growing {
+    fn new(compression: Compression) -> Growing {
+        Growing(Columns::default(), ParquetWriter::new(&[], compression))
+    }
+
+    fn push(&mut self, row: Row<'_>) {
+        self.0.write(&mut self.1, row, &Rules::default());
+    }
+}
 
 fn value(text: &str) -> Value<'_> {
     parse_json(text.as_bytes()).unwrap()

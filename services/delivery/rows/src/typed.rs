@@ -49,7 +49,7 @@ impl SchemaDecoder {
 
     /// `payload` follows the schema id, and starts with the message indexes for Protobuf. The columns are those of
     /// `value.into_row("value")`. A value may need another type than its column has, or have no column, so pass both to
-    /// `Columns::add`.
+    /// `Columns::fit`.
     pub fn decode<'s: 'a, 'a>(&'s self, payload: &'a [u8]) -> Result<(Value<'a>, &'s [Column]), RowError> {
         match &*self.schema {
             Schema::Avro(schema) => Ok((avro::decode(schema, self.mapping, payload)?, &self.columns)),

@@ -47,7 +47,7 @@ async fn commit(table: &mut Table, files: &[(Option<i64>, Row<'_>)]) {
     let mut added = Vec::new();
     for (column, row) in files {
         let mut writer = schema.writer();
-        writer.push(row, None).unwrap();
+        writer.push(row).unwrap();
         let mut file = table.write_rows(&base, &partition, writer.finish().unwrap()).await.unwrap();
         if let Some(id) = column {
             file.content = Content::EqualityDeletes;

@@ -13,7 +13,7 @@ use parquet::schema::types::{SchemaDescriptor, Type as Node};
 use super::buffer::{self, Buffer, Group};
 use super::levels::Levels;
 use super::{DICTIONARY_BYTES_MAX, ParquetError, ParquetReader, Statistics, statistics};
-use crate::{Column, Columns, Row, RowError, Rules, Type};
+use crate::{Column, Row, RowError, Type};
 
 const GROUP_BYTES_MAX: usize = 8 << 20;
 const GROUP_ROWS_MAX: u32 = 1 << 20;
@@ -40,7 +40,6 @@ pub struct ParquetFile {
 
 pub struct ParquetWriter {
     compression: Compression,
-    growing: Option<Columns>,
     columns: Vec<Column>,
     required_ids: Vec<i32>,
     rows: u64,
@@ -57,11 +56,9 @@ pub struct ParquetWriter {
 }
 
 impl ParquetWriter {
-    /// Writes exactly these columns.
     pub fn new(columns: &[Column], compression: Compression) -> ParquetWriter {
         ParquetWriter {
             compression,
-            growing: None,
             columns: columns.to_vec(),
             required_ids: Vec::new(),
             rows: 0,
@@ -76,14 +73,8 @@ impl ParquetWriter {
         }
     }
 
-    /// Adds and changes columns as the rows need, in one pass.
-    pub fn growing(columns: Columns, compression: Compression) -> ParquetWriter {
-        let writer = ParquetWriter::new(&columns.to_vec(), compression);
-        ParquetWriter { growing: Some(columns), ..writer }
-    }
-
     /// Writes the columns with these ids as `required`, and rejects rows in which they are null. It must be called
-    /// before the first row. In a growing writer, such a row may still add columns.
+    /// before the first row.
     pub fn require(mut self, ids: &[i32]) -> ParquetWriter {
         assert_eq!(self.rows, 0, "earlier rows may have nulls");
         self.buffers.iter_mut().for_each(|buffer| buffer.require(ids));
@@ -91,44 +82,18 @@ impl ParquetWriter {
         self
     }
 
-    /// After an error the writer is unchanged. Only a growing writer uses `schema`.
-    pub fn push(&mut self, row: &Row<'_>, schema: Option<&[Column]>) -> Result<(), RowError> {
-        if let Some(growing) = &mut self.growing
-            && growing.add(row, schema)?
-        {
-            let columns = growing.to_vec();
-            self.attempt(|writer| writer.change_columns(columns));
-        }
-        self.buffer(row)
-    }
-
-    /// Like `push`, but a growing writer first changes the row as the rules permit.
-    pub fn push_fitted(
-        &mut self,
-        row: &mut Row<'_>,
-        schema: Option<&[Column]>,
-        rules: &Rules<'_>,
-    ) -> Result<(), RowError> {
-        if let Some(growing) = &mut self.growing
-            && growing.fit(row, schema, rules)?
-        {
-            let columns = growing.to_vec();
-            self.attempt(|writer| writer.change_columns(columns));
-        }
-        self.buffer(row)
+    /// `columns` must have grown from the present ones, as those of `Columns` do.
+    pub fn grow(&mut self, columns: Vec<Column>) {
+        self.attempt(|writer| writer.change_columns(columns));
     }
 
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
 
-    /// See `Columns::overflowed`.
-    pub fn overflowed(&self) -> &[String] {
-        self.growing.as_ref().map_or(&[], Columns::overflowed)
-    }
-
+    /// After an error the writer is unchanged.
     #[inline]
-    fn buffer(&mut self, row: &Row<'_>) -> Result<(), RowError> {
+    pub fn push(&mut self, row: &Row<'_>) -> Result<(), RowError> {
         if self.failure.is_some() {
             // The row is not at fault, so `finish` reports the failure.
             return Ok(());
@@ -173,7 +138,7 @@ impl ParquetWriter {
         let mut writer = ParquetWriter::new(&self.columns, self.compression).require(&self.required_ids);
         for file in self.earlier.into_iter().chain([last]) {
             for row in ParquetReader::new(file.bytes, &file.columns)? {
-                writer.push(&row?, None).map_err(cannot_convert)?;
+                writer.push(&row?).map_err(cannot_convert)?;
             }
         }
         writer.finish()

@@ -152,9 +152,10 @@ proptest! {
         for batch in rows.chunks(length) {
             // Objects take one pass. Iceberg takes a second one with the final columns.
             for growth in [Growth::AddAndWiden, Growth::None] {
-                let mut writer = ParquetWriter::growing(Columns::existing(&table, growth), Compression::None);
+                let mut columns = Columns::existing(&table, growth);
+                let mut writer = ParquetWriter::new(&table, Compression::None);
                 for row in batch {
-                    writer.push_fitted(&mut row.clone(), None, &overflowing()).unwrap();
+                    columns.write(&mut writer, row.clone(), &overflowing());
                 }
                 table = writer.columns().to_vec();
                 assert_complete(writer.finish().unwrap(), batch);

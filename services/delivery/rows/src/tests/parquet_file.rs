@@ -3,11 +3,11 @@
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use proptest::prelude::*;
 
-use super::{any_value, config, described, every_type, row};
+use super::{Growing, any_value, config, described, every_type, row};
 use crate::number::compare_texts;
 use crate::{
-    Column, Columns, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Type, Value,
-    assign_ids, field,
+    Column, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Type, Value, assign_ids,
+    field,
 };
 
 fn lines(reader: ParquetReader) -> Vec<String> {
@@ -18,7 +18,7 @@ pub(super) fn file_of_every_type(compression: Compression, group_bytes_max: usiz
     let (columns, texts) = every_type();
     let mut writer = ParquetWriter::new(&columns, compression);
     writer.group_bytes_max = group_bytes_max;
-    texts.iter().for_each(|text| writer.push(&row(text), None).unwrap());
+    texts.iter().for_each(|text| writer.push(&row(text)).unwrap());
     writer.finish().unwrap()
 }
 
@@ -55,7 +55,7 @@ fn bounds_leave_out_nan_and_enclose_long_strings() {
     let (mut writer, long) = (ParquetWriter::new(&columns, Compression::None), "é".repeat(500));
     for x in [f64::NAN, 2.0, -f64::NAN] {
         writer
-            .push(&vec![("x".into(), Value::Double(x)), ("s".into(), Value::String((*long).into()))], None)
+            .push(&vec![("x".into(), Value::Double(x)), ("s".into(), Value::String((*long).into()))])
             .unwrap();
     }
     let all = writer.finish().unwrap().statistics;
@@ -73,8 +73,8 @@ fn a_rejected_row_leaves_no_trace() {
     let write = |rejected: &[&str]| {
         let mut writer = ParquetWriter::new(&columns, Compression::None).require(&[2]);
         for text in texts {
-            writer.push(&row(text), None).unwrap();
-            rejected.iter().for_each(|text| drop(writer.push(&row(text), None).unwrap_err()));
+            writer.push(&row(text)).unwrap();
+            rejected.iter().for_each(|text| drop(writer.push(&row(text)).unwrap_err()));
         }
         writer.finish().unwrap().bytes
     };
@@ -130,21 +130,21 @@ fn long_lists_and_many_rows_cross_the_batches_of_writer_and_reader() {
     let list = |length: i64| Value::List((0..length).map(Value::Long).collect());
     let rows: Vec<_> =
         (0..1500).map(|at| list(if at == 700 { 3000 } else { at % 4 }).into_row("a")).collect();
-    let mut writer = ParquetWriter::growing(Columns::default(), Compression::Snappy);
-    writer.group_bytes_max = 60_000;
-    rows.iter().for_each(|row| writer.push(row, None).unwrap());
-    let read: Result<Vec<_>, _> = ParquetReader::all(writer.finish().unwrap().bytes).unwrap().collect();
+    let mut writer = Growing::new(Compression::Snappy);
+    writer.1.group_bytes_max = 60_000;
+    rows.iter().for_each(|row| writer.push(row.clone()));
+    let read: Result<Vec<_>, _> = ParquetReader::all(writer.1.finish().unwrap().bytes).unwrap().collect();
     assert_eq!(read.unwrap(), rows);
 }
 
 #[test]
 fn only_columns_with_repeated_values_get_a_dictionary() {
-    let mut writer = ParquetWriter::growing(Columns::default(), Compression::None);
+    let mut writer = Growing::new(Compression::None);
     for at in 0..100 {
         let text = format!(r#"{{"s":{{"id":{at},"l":["x{}"]}},"text":"x{at}","n":{}}}"#, at % 9, at % 9);
-        writer.push(&row(&text), None).unwrap();
+        writer.push(row(&text));
     }
-    let file = SerializedFileReader::new(writer.finish().unwrap().bytes).unwrap();
+    let file = SerializedFileReader::new(writer.1.finish().unwrap().bytes).unwrap();
     let chunks = file.metadata().row_group(0).columns().iter();
     let has_dictionary: Vec<_> = chunks.map(|chunk| chunk.dictionary_page_offset().is_some()).collect();
     assert_eq!(has_dictionary, [false, true, false, true]);
@@ -152,7 +152,7 @@ fn only_columns_with_repeated_values_get_a_dictionary() {
 
 /// Columns of strings over several pages: `nN` has N distinct values, and `late` outgrows its dictionary.
 pub(super) fn file_of_many_strings(compression: Compression) -> (ParquetFile, Vec<String>) {
-    let mut writer = ParquetWriter::growing(Columns::default(), compression);
+    let mut writer = Growing::new(compression);
     let mut texts = Vec::new();
     for at in 0..21_003 {
         let cycles = [1, 2, 3, 256, 257].map(|count| format!(r#""n{count}":"{}""#, at % count)).join(",");
@@ -160,9 +160,9 @@ pub(super) fn file_of_many_strings(compression: Compression) -> (ParquetFile, Ve
         let list = [r#""a",null,"""#, "", r#""é""#][at % 3];
         let rare = if at % 20_999 == 0 { r#","rare":"r""# } else { "" };
         texts.push(format!(r#"{{{cycles},"late":"{late:070}","runs":"{runs}","list":[{list}]{rare}}}"#));
-        writer.push(&row(&texts[at]), None).unwrap();
+        writer.push(row(&texts[at]));
     }
-    (writer.finish().unwrap(), texts)
+    (writer.1.finish().unwrap(), texts)
 }
 
 #[test]
@@ -185,18 +185,18 @@ fn names_that_differ_in_any_byte_are_different_columns() {
         let (name, mut other) = ("a".repeat(length), "a".repeat(length));
         other.replace_range(at..=at, "b");
         let mut writer = ParquetWriter::new(&[Column::new(&name, Type::Long)], Compression::None);
-        assert!(writer.push(&Value::Long(1).into_row(&other), None).is_err(), "{other}");
-        writer.push(&Value::Long(1).into_row(&name), None).unwrap();
+        assert!(writer.push(&Value::Long(1).into_row(&other)).is_err(), "{other}");
+        writer.push(&Value::Long(1).into_row(&name)).unwrap();
     }
 }
 
 #[test]
 fn rows_without_fields_are_counted() {
     fn assert_movable<T: Send>(_: &T) {}
-    let mut writer = ParquetWriter::growing(Columns::default(), Compression::None);
-    assert_movable(&writer);
-    writer.push(&row("{}"), None).unwrap();
-    let file = writer.finish().unwrap();
+    let mut writer = Growing::new(Compression::None);
+    assert_movable(&writer.1);
+    writer.push(row("{}"));
+    let file = writer.1.finish().unwrap();
     assert_eq!((file.rows, described(&file.columns).as_str()), (1, "value:json"));
     let reader = ParquetReader::all(file.bytes).unwrap();
     assert_movable(&reader);
@@ -228,10 +228,10 @@ proptest! {
         group_bytes_max in prop::sample::select(vec![1, 100, 1 << 20]),
     ) {
         let rows: Vec<_> = values.into_iter().map(|value| value.into_row("a")).collect();
-        let mut writer = ParquetWriter::growing(Columns::default(), Compression::None);
-        writer.group_bytes_max = group_bytes_max;
-        rows.iter().for_each(|row| writer.push(row, None).unwrap());
-        let file = writer.finish().unwrap();
+        let mut writer = Growing::new(Compression::None);
+        writer.1.group_bytes_max = group_bytes_max;
+        rows.iter().for_each(|row| writer.push(row.clone()));
+        let file = writer.1.finish().unwrap();
         let read: Vec<_> = ParquetReader::all(file.bytes).unwrap().map(Result::unwrap).collect();
         prop_assert_eq!(read.len(), rows.len());
         for (written, read) in rows.into_iter().zip(read) {

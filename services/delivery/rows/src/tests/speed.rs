@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-use super::{row, value};
-use crate::{Columns, Compression, Expression, ParquetWriter, write_row};
+use super::{Growing, row, value};
+use crate::{Compression, Expression, write_row};
 
 /// Twelve fields in about 286 bytes.
 fn record(at: u64) -> String {
@@ -48,9 +48,9 @@ fn bench_json_to_parquet_lines_and_jq() {
     println!("{} bytes in a record", bytes / records.len());
     for compression in [Compression::Zstd, Compression::Snappy] {
         measure(&format!("parse and write Parquet with {compression:?}"), &|| {
-            let mut writer = ParquetWriter::growing(Columns::default(), compression);
-            records.iter().for_each(|text| writer.push(&row(text), None).unwrap());
-            writer.finish().unwrap().bytes.len()
+            let mut writer = Growing::new(compression);
+            records.iter().for_each(|text| writer.push(row(text)));
+            writer.1.finish().unwrap().bytes.len()
         });
     }
     measure("parse and write JSON", &|| {

@@ -19,8 +19,10 @@ fn prepare(format: Format, text: &str) -> (Arc<Schema>, SchemaDecoder) {
 /// The value as JSON, and the columns of a file that has it.
 fn decoded(decoder: &SchemaDecoder, payload: &[u8]) -> (String, String) {
     let (value, columns) = decoder.decode(payload).unwrap();
-    let (json, mut writer) = (value.to_json(), ParquetWriter::growing(Columns::default(), Compression::None));
-    writer.push(&value.into_row("value"), Some(columns)).unwrap();
+    let (json, row, mut drafts) = (value.to_json(), value.into_row("value"), Columns::default());
+    drafts.add(&row, Some(columns)).unwrap();
+    let mut writer = ParquetWriter::new(&drafts.to_vec(), Compression::None);
+    writer.push(&row).unwrap();
     (json, described(&writer.finish().unwrap().columns))
 }
 

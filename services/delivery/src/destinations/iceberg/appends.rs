@@ -103,7 +103,7 @@ impl<'a> Appends<'a> {
         }
         let writer = self.files.entry(partition).or_insert_with(|| self.target.schema.writer());
         let available = self.bytes_left + writer.size_bytes();
-        writer.push(row, None)?;
+        writer.push(row)?;
         self.bytes_left = available.saturating_sub(writer.size_bytes());
         Ok(self.bytes_left > 0)
     }

@@ -82,7 +82,7 @@ impl<'a> Assembly<'a> {
             let mut writer = self.selection.schema.writer();
             for draft in drafts {
                 share_thread(draft.index).await;
-                if let Err(RowError(reason)) = self.row(draft).and_then(|row| writer.push(&row, None)) {
+                if let Err(RowError(reason)) = self.row(draft).and_then(|row| writer.push(&row)) {
                     self.rejections.push(Rejection { index: draft.index, reason });
                 }
                 if writer.size_bytes() >= FILE_BYTES_MAX {

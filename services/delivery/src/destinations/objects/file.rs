@@ -214,7 +214,7 @@ impl Source<'_> {
                 return Err(RowError("the value is not a JSON object".to_owned()));
             }
             let row = projection.apply(row, columns)?;
-            if writes { writer.push(&row, None) } else { Ok(()) }
+            if writes { writer.push(&row) } else { Ok(()) }
         };
         let record = &self.batch.records[index];
         let Err(error) = convert(record, true) else { return Ok(()) };
@@ -235,12 +235,12 @@ impl Source<'_> {
         fitting: &Fitting,
         shared: Option<&[Column]>,
     ) -> Result<Bytes, Interruption> {
-        let columns = shared.map_or_else(Columns::default, |columns| Columns::existing(columns, Growth::Add));
-        let mut writer = ParquetWriter::growing(columns, compression);
+        let mut columns = shared.map_or_else(Columns::default, |it| Columns::existing(it, Growth::Add));
+        let mut writer = ParquetWriter::new(&columns.to_vec(), compression);
         let mut empty = Vec::new();
         while let Some(index) = self.next_index(writer.size_bytes()) {
             share_thread(self.file.records).await;
-            match self.push(&mut writer, index, fitting) {
+            match self.push(&mut columns, &mut writer, index, fitting) {
                 Ok(true) if writer.columns().is_empty() => empty.push(index),
                 Ok(_) => {}
                 Err(RowError(reason)) => self.file.rejections.push(Rejection { index, reason }),
@@ -253,7 +253,7 @@ impl Source<'_> {
             fitting.overflow.as_ref().filter(|_| writer.columns().is_empty() && writer.rows() > 0)
         {
             writer = ParquetWriter::new(&[Column::new(name, Type::Json)], compression);
-            empty.iter().for_each(|_| writer.push(&Row::new(), None).expect("an empty row fits"));
+            empty.iter().for_each(|_| writer.push(&Row::new()).expect("an empty row fits"));
         }
         if writer.columns().is_empty() {
             let reason = "the record has no values, and a Parquet file needs a column: set metadata.field";
@@ -269,43 +269,36 @@ impl Source<'_> {
 
     /// False if the record is skipped.
     fn push(
-        &mut self,
+        &self,
+        columns: &mut Columns,
         writer: &mut ParquetWriter,
         index: usize,
         fitting: &Fitting,
     ) -> Result<bool, RowError> {
-        let record = &self.batch.records[index];
-        let error = match self.push_row(writer, index, record, fitting) {
-            Ok(is_written) => return Ok(is_written),
-            Err(error) => error,
+        let Source { payload, batch, .. } = *self;
+        let mut push_row = |writer: &mut ParquetWriter, record: &Record| -> Result<bool, RowError> {
+            let Some((mut row, schema)) = payload.row(batch, record)? else { return Ok(false) };
+            rows::keep_forms(&mut row, schema.unwrap_or_default(), writer.columns(), &[]);
+            if columns.fit(&mut row, schema, &payload.rules(fitting, batch.decoder.has_schema(record)))? {
+                writer.grow(columns.to_vec());
+            }
+            writer.push(&row)?;
+            batch.overflows.note(index, columns.overflowed());
+            rows::drop_row(row);
+            Ok(true)
         };
-        let parts = documents(record).ok_or(error)?;
+        let record = &batch.records[index];
+        let parts = match push_row(writer, record) {
+            Ok(is_written) => return Ok(is_written),
+            Err(error) => documents(record).ok_or(error)?,
+        };
         // A file gets all documents of a record or none, so that its dead letter can be sent again.
         let mut trial = Columns::existing(writer.columns(), Growth::Add);
         for part in &parts {
-            if let Some((mut row, schema)) = self.payload.row(self.batch, part)? {
-                trial.fit(&mut row, schema, &self.payload.rules(fitting, false))?;
+            if let Some((mut row, schema)) = payload.row(batch, part)? {
+                trial.fit(&mut row, schema, &payload.rules(fitting, false))?;
             }
         }
-        parts.iter().try_fold(false, |any, part| Ok(self.push_row(writer, index, part, fitting)? || any))
-    }
-
-    fn push_row(
-        &self,
-        writer: &mut ParquetWriter,
-        index: usize,
-        record: &Record,
-        fitting: &Fitting,
-    ) -> Result<bool, RowError> {
-        let Some((mut row, schema)) = self.payload.row(self.batch, record)? else { return Ok(false) };
-        rows::keep_forms(&mut row, schema.unwrap_or_default(), writer.columns(), &[]);
-        writer.push_fitted(
-            &mut row,
-            schema,
-            &self.payload.rules(fitting, self.batch.decoder.has_schema(record)),
-        )?;
-        self.batch.overflows.note(index, writer.overflowed());
-        rows::drop_row(row);
-        Ok(true)
+        parts.iter().try_fold(false, |any, part| Ok(push_row(writer, part)? || any))
     }
 }
