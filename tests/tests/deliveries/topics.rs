@@ -79,3 +79,17 @@ fn the_number_of_tasks_changes_without_a_reset() {
     produce(&cli, 4, 400..420);
     lake.await_numbers(0..420);
 }
+
+#[test]
+fn a_pattern_with_a_lookahead_needs_version_4() {
+    let lake = Lake::new();
+    let node = Node::start(&[&lake.setting()]);
+    let cli = Cli(node.bootstrap());
+    tests::process::requests::lower_weir_version(&node, 3);
+    let create = format!("delivery create d --topic-pattern (?!tx)t.* --to {} --force", lake.url());
+    let try_out = format!("{create} --dry-run");
+    LONG_WAIT.until("the broker knows the level", || cli.run(&try_out).err.contains("weir.version=4"));
+    cli.assert_fails(&create, "weir.version=4");
+    cli.run("cluster features set weir.version=4").out();
+    LONG_WAIT.until("the pattern is accepted", || cli.run(&create).code == 0);
+}
