@@ -15,11 +15,11 @@ use bytes::Bytes;
 use host::{DiskGone, Fs, OpenMode};
 use metadata::pair::Phase;
 use protocol::Str;
-use protocol::batch::{Batch, BatchError, TimestampType, batches, end_transaction_batch};
+use protocol::batch::{BatchError, TimestampType, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use replica::partition::{CopyStatus, LockedCopy, Partition};
 use settings::write_policy::CopyEnd;
-use storage::{AppendError, Authority, LeaderBatch, Log, LogConfig, Origin, Read, ReadLimits};
+use storage::{AppendError, Authority, LeaderBatch, Log, Origin};
 
 /// Why records of the source were not appended to the copy.
 #[derive(Debug, thiserror::Error)]
@@ -277,8 +277,6 @@ pub async fn end(partition: &Arc<Partition>, leader_epoch: i32, now_ms: i64) -> 
         let mut copy = of_job.lock_copy(leader_epoch).ok_or(MirrorError::Stale)?;
         let open = open_transactions(copy.log());
         append_markers(fs, &mut copy, &open, false, now_ms)?;
-        let (epoch, config) = (LeaderEpoch(leader_epoch), copy.status.settings.log);
-        copy.change(|log| end_with_batch(fs, log, epoch, now_ms, &config))?;
         assert!(open_transactions(copy.log()).is_empty(), "a copy ends without open transactions");
         copy.complete();
         Ok::<_, MirrorError>((copy.log().log_end_offset(), copy.status.settings.flush_on_acknowledge))
@@ -288,24 +286,6 @@ pub async fn end(partition: &Arc<Partition>, leader_epoch: i32, now_ms: i64) -> 
         partition.flush_to(end, true).await?;
     }
     Ok(end)
-}
-
-/// A cut can leave a log that ends with offsets that compaction has removed. No consumer would reach that end.
-fn end_with_batch(
-    fs: &Fs,
-    log: &mut Log,
-    epoch: LeaderEpoch,
-    now_ms: i64,
-    config: &LogConfig,
-) -> Result<(), AppendError> {
-    let end = log.log_end_offset();
-    let limits = ReadLimits { upper: end, bytes_max: 1, at_least_one: true };
-    if !matches!(log.read(fs, Offset(end.0 - 1), limits), Ok(Read::Local(slice)) if slice.region.is_none()) {
-        return Ok(());
-    }
-    let mut batch = Batch::empty(end.0..end.0 + 1);
-    batch.header.leader_epoch = epoch;
-    log.append_copied(fs, batch.to_bytes(), now_ms, config).map(drop)
 }
 
 /// Their producer ids and epochs.
@@ -367,7 +347,7 @@ mod tests {
 
     use host::sim::World;
     use protocol::batch::{BatchBuilder, BatchOptions};
-    use storage::{CleaningLags, CleaningRules, CleaningStep, LogFiles};
+    use storage::{LogConfig, LogFiles};
 
     use super::*;
 
@@ -408,50 +388,12 @@ mod tests {
         world.block_on(std::time::Duration::from_secs(60), run).expect("it ends");
     }
 
-    fn compact(fs: &Fs, log: &mut Log) {
-        log.flush(fs).expect("flushed");
-        log.set_high_watermark(log.log_end_offset());
-        let found = log.cleanable(fs, CleaningLags { min_ms: 0, max_ms: i64::MAX }, 0).expect("found");
-        let rules = CleaningRules {
-            delete_retention_ms: 0,
-            segment_bytes: 1,
-            index_interval_bytes: 4096,
-            record_bytes_max: 1 << 20,
-            buffer_bytes: 1 << 20,
-            secret: (1, 2),
-            ignores_delete_horizons: false,
-        };
-        let mut cleaning = log.begin_cleaning(fs, &found, rules, 0).expect("begun");
-        loop {
-            match cleaning.step(fs, 1 << 20).expect("a step") {
-                CleaningStep::Again => {}
-                CleaningStep::Cleaned(segment) => assert!(log.take_cleaned(fs, &segment).expect("swapped")),
-                CleaningStep::Done(end) => return log.finish_cleaning(fs, end).expect("finished"),
-            }
-        }
-    }
-
     #[test]
     fn logs_diverge_where_the_copy_has_an_epoch_that_the_source_lacks() {
         with_log(&[(0, 20, 0), (20, 30, 3)], |_, log| {
             let parted =
                 [(1, 60), (0, 10), (3, 40)].map(|(epoch, end)| common_end(log, (epoch, Offset(end))).0);
             assert_eq!(parted, [20, 10, 40]);
-        });
-    }
-
-    #[test]
-    fn a_log_that_was_cut_after_a_gap_gets_one_batch_at_its_end() {
-        with_log(&[(0, 20, 0), (20, 11, 0), (31, 5, 0), (36, 1, 0)], |fs, log| {
-            let end_after = |log: &mut Log| {
-                end_with_batch(fs, log, LeaderEpoch(1), 0, &LogConfig::default()).expect("appended");
-                log.log_end_offset().0
-            };
-            compact(fs, log);
-            assert_eq!(end_after(log), 37);
-            log.truncate_to(fs, Offset(32), Authority::Operator).expect("cut");
-            assert_eq!(log.log_end_offset().0, 31);
-            assert_eq!([end_after(log), end_after(log)], [32, 32]);
         });
     }
 }

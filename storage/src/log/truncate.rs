@@ -82,7 +82,8 @@ impl Log {
     ///     before   [0 ... 1199] [1200 ... 2376] [2377 ... 2910]
     ///     to 1500  [0 ... 1199] [1200 . 1499]
     ///
-    /// A batch or damaged range that contains `end` is removed entirely, so the new log end may be below `end`.
+    /// A batch or damaged range that contains `end` is removed entirely, and so is a gap before it. The new log end may
+    /// therefore be below `end`.
     ///
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
@@ -106,9 +107,28 @@ impl Log {
         self.guarded(|log| {
             log.replace_lost_files(fs)?;
             let fate = log.fate_from(fs, end.0, authority)?;
-            log.begin_cut(fs, end.0)?;
-            log.cut(fs, end.0, &fate).map_err(lasting)
+            let end = log.before_emptied_segments(fs, end.0)?;
+            log.begin_cut(fs, end)?;
+            log.cut(fs, end, &fate).map_err(lasting)
         })
+    }
+
+    /// Moves a cut before the segments that it would leave empty. Otherwise the log could end with offsets that compaction
+    /// has removed, and no follower or consumer would reach that end.
+    fn before_emptied_segments(&mut self, fs: &Fs, mut end: i64) -> io::Result<i64> {
+        let count = self.segments.partition_point(|segment| segment.base_offset < end);
+        for segment in self.segments[..count].iter_mut().skip(1).rev() {
+            let kept_bytes = match segment.find(fs, end)? {
+                Found::Batch(cut) => cut.position,
+                Found::Damage(cut) => cut.positions.start,
+                Found::End => segment.size_bytes,
+            };
+            if kept_bytes > 0 {
+                break;
+            }
+            end = segment.base_offset;
+        }
+        Ok(end)
     }
 
     /// What happens to the records from an offset on.

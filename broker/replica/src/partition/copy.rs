@@ -226,16 +226,10 @@ impl Partition {
         awaits
     }
 
-    /// Whether each replica would notice now that this log is emptied. The ISR alone does not show that: if this log
-    /// was cut within a gap, a follower that has started again cannot reach its end.
+    /// Whether each replica would notice now that this log is emptied.
     pub fn has_all_followers(&self) -> bool {
-        let state = self.state();
-        let now = state.context.clock.now();
-        state.replication.followers.iter().all(|(id, follower)| {
-            let is_fetching =
-                follower.log_end.is_some() && now - follower.contact_at <= state.context.lag_max;
-            state.membership.isr.contains(&id) || is_fetching
-        })
+        let membership = &self.state().membership;
+        membership.replicas.iter().all(|id| membership.isr.contains(id))
     }
 
     /// Registers a batch that is forwarded to the source. Returns None if this broker does not lead a copy or the copy

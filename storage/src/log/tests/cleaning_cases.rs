@@ -265,6 +265,24 @@ fn a_copy_that_starts_in_a_gap_knows_the_epoch_of_that_gap() {
     });
 }
 
+#[test]
+fn a_compacted_log_ends_with_a_batch_after_a_cut() {
+    on_disk(|fs| {
+        let config = LogConfig::default();
+        let mut log = open(fs, false, &config);
+        for keys in [&["a", "k"][..], &["k", "k", "b"]] {
+            for key in keys {
+                append(&mut log, fs, &keyed(key, 0), &config);
+            }
+            log.roll(fs).expect("rolled");
+        }
+        clean(&mut log, fs, &LogConfig { segment_bytes: 1, ..config }).expect("cleaned");
+        assert_eq!(Vec::from_iter(values(&mut log, fs, 0).iter().map(|(offset, _)| *offset)), [0, 3, 4]);
+        log.truncate_to(fs, Offset(3), Authority::Operator).expect("cut");
+        assert_eq!(log.log_end_offset(), Offset(1));
+    });
+}
+
 /// After a crash, the checkpoint of the recovery point can be older than a compaction.
 #[test]
 fn an_old_snapshot_does_not_reopen_a_transaction_that_compaction_has_removed() {
