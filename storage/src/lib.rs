@@ -41,7 +41,7 @@ pub use deletion::Authority;
 pub use log::{
     AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
     Depth, Flush, FoundTimestamp, Gap, HeldSegment, Hold, IntactRange, LeaderBatch, ListedBatch, Log,
-    LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder,
+    LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, PurgeRule, Read, ReadError, ReadLimits, Remainder,
     RemotePart, Retention, Slice, first_record,
 };
 pub use log_dirs::{

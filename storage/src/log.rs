@@ -72,6 +72,7 @@ pub(crate) use list::list_from;
 pub use list::{BatchList, ListedBatch};
 pub use open::{LogFiles, OpenError};
 pub use patch::Patch;
+pub use purge::PurgeRule;
 pub use read::{Read, ReadError, ReadLimits, Slice};
 pub use retention::Retention;
 pub use tiered::{ClosedSegment, LogEnd, Remainder, RemotePart};
@@ -166,7 +167,7 @@ pub struct Log {
     /// Renamed files of deleted segments that the owner has not yet collected for removal.
     deleted: Vec<PathBuf>,
     append_times: AppendTimes,
-    purge_grace: Duration,
+    purge_rule: PurgeRule,
 }
 
 /// The number of recent batches whose position is cached.

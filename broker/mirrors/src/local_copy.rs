@@ -219,11 +219,7 @@ pub async fn copy_again(
 fn empty(fs: &Fs, copy: &mut LockedCopy<'_>, start: Offset) -> std::io::Result<()> {
     let is_deleted = start >= copy.log().log_end_offset();
     let authority = if is_deleted { Authority::LogStart } else { Authority::UncommittedTail };
-    let grace = copy.status.settings.purge_grace;
-    copy.change(|log| {
-        log.set_purge_grace(grace);
-        log.truncate_fully_and_start_at(fs, start, authority)
-    })
+    copy.change(|log| log.truncate_fully_and_start_at(fs, start, authority))
 }
 
 /// Deletes the records below the committed offset `start`, because the source has deleted them.
@@ -233,13 +229,7 @@ pub(super) async fn follow_log_start(
     start: Offset,
 ) -> Result<(), MirrorError> {
     change(partition, leader_epoch, move |fs, copy| match start <= copy.log().log_end_offset() {
-        true => {
-            let grace = copy.status.settings.purge_grace;
-            copy.change(|log| {
-                log.set_purge_grace(grace);
-                log.advance_log_start(fs, start, Authority::LogStart)
-            })
-        }
+        true => copy.change(|log| log.advance_log_start(fs, start, Authority::LogStart)),
         // The log was truncated in the meantime.
         false => Ok(()),
     })

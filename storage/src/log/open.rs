@@ -182,7 +182,7 @@ impl Log {
             recovered_bytes: checked_bytes,
             deleted,
             append_times,
-            purge_grace: std::time::Duration::ZERO,
+            purge_rule: Default::default(),
         };
         log.bring_up_to_date(fs, files, is_clean, from)?;
         Ok(log)

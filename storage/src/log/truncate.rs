@@ -187,7 +187,10 @@ impl Log {
         start: Offset,
         authority: Authority,
     ) -> io::Result<()> {
-        if authority == Authority::LogStart && start.0 >= self.log_end_offset && !self.purge_grace.is_zero() {
+        if authority == Authority::LogStart
+            && start.0 >= self.log_end_offset
+            && !self.purge_rule.grace.is_zero()
+        {
             self.advance_log_start(fs, self.log_end_offset(), authority)?;
         }
         self.guarded(|log| {

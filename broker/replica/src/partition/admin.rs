@@ -147,7 +147,7 @@ impl Partition {
         let cleaned = self.run_slow(move |fs| {
             let mut log = partition.log();
             let is_idle = partition.is_idle(&log);
-            log.set_purge_grace(settings.purge_grace);
+            log.set_purge_rule(settings.purge_rule(now_ms));
             let deleted = match settings.retention {
                 Some(retention) => log.delete_unless_held(fs, retention, hold, now_ms)?,
                 None => 0,
@@ -191,7 +191,7 @@ impl Partition {
             before => Offset(before),
         };
         // A grace period remains from the time when the topic was a copy.
-        log.set_purge_grace(std::time::Duration::ZERO);
+        log.set_purge_rule(Default::default());
         log.advance_log_start(fs, start, Authority::DeleteRecords)?;
         self.state().observe(&mut log);
         self.request_tiering();

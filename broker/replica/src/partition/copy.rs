@@ -117,6 +117,7 @@ impl LockedCopy<'_> {
     /// Makes any other change, such as a truncation.
     pub fn change<E>(&mut self, change: impl FnOnce(&mut Log) -> Result<(), E>) -> Result<(), E> {
         let end_before = self.log.log_end_offset();
+        self.log.set_purge_rule(self.partition.state().purge_rule());
         let changed = change(&mut self.log);
         let mut state = self.partition.state();
         assert_eq!(
@@ -167,6 +168,10 @@ impl LockedCopy<'_> {
 }
 
 impl State {
+    pub(super) fn purge_rule(&self) -> storage::PurgeRule {
+        self.settings().map(|it| it.purge_rule(self.context.clock.latest_ms())).unwrap_or_default()
+    }
+
     pub(super) fn is_copy(&self) -> bool {
         self.policy().is_some_and(WritePolicy::is_copy)
     }

@@ -188,7 +188,7 @@ impl Partition {
         if log.log_end_offset() != offset {
             return Err(FollowError::Stale);
         }
-        log.set_purge_grace(settings.purge_grace);
+        log.set_purge_rule(settings.purge_rule(now_ms));
         if may_have_missed_marker(&log, log_start, leader_epoch) {
             log.truncate_fully_and_start_at(fs, log_start, Authority::LogStart)?;
         }
@@ -298,7 +298,7 @@ impl Partition {
         let restarted = self.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
-            log.set_purge_grace(partition.state().settings().map(|it| it.purge_grace).unwrap_or_default());
+            log.set_purge_rule(partition.state().purge_rule());
             log.truncate_fully_and_start_at(fs, start, Authority::LogStart)?;
             let mut state = partition.state();
             state.tiers.is_unverified = true;

@@ -207,9 +207,11 @@ fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
     for value in ["a", "b", "c", "d"] {
         east.run(&format!("produce t -p 0 -v {value}"));
     }
-    east.run("topic delete-records t -p 0 --before 8");
-    WAIT.until("the purge is kept", || west.run("storage stray list").contains("purged"));
-    assert_eq!(adopt("deleted", 8), ["a", "b", "c"]);
+    for (before, topic, deleted) in [(6, "few", &["a"][..]), (8, "most", &["b", "c"])] {
+        east.run(&format!("topic delete-records t -p 0 --before {before}"));
+        WAIT.until("the purge is kept", || west.run("storage stray list").contains("purged"));
+        assert_eq!(adopt(topic, before), deleted);
+    }
     assert_eq!(values(&west, "t"), ["d"]);
 
     // This purge goes beyond the end of the copy, and its topic is deleted too.
