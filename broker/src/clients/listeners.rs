@@ -12,6 +12,7 @@ use metadata::quotas::IP;
 use metrics::Watcher;
 use protocol::config::{Configs, SecurityProtocol, Value};
 use protocol::{Str, bounds};
+use replica::cluster::metadata_cache::MetadataCache;
 use security::NodeSecurity;
 use settings::config::BrokerConfig;
 use wire::{
@@ -26,6 +27,7 @@ pub struct Shared {
     pub quotas: Arc<ConnectionQuotas>,
     pub request_time_quotas: Arc<dyn RequestTimeQuotas>,
     pub watcher: Arc<Watcher>,
+    pub metadata: Arc<MetadataCache>,
 }
 
 /// Binds all listeners without accepting connections yet.
@@ -40,12 +42,15 @@ pub async fn bind(
     let size = |name: &str| usize::try_from(server.long(name)).ok();
     let in_flight_max = size("queued.max.request.bytes").unwrap_or(bounds::REQUEST_BYTES_IN_FLIGHT_MAX);
     let budget = FrameBudget::new(in_flight_max);
+    let (metadata, is_pending_at_start) = (Arc::clone(&shared.metadata), config.awaits_restore);
+    let awaits_restore = Arc::new(move || metadata.restore_pending().unwrap_or(is_pending_at_start));
     let mut bound = Vec::new();
     for listener in &config.listeners {
         let of_listener = ServerConfig {
             protocol: listener.protocol,
             security: security.listener(&listener.name, listener.protocol)?,
             authorizer: Arc::clone(&authorizer),
+            awaits_access: Some(awaits_restore.clone()),
             auditor: config.auditor.clone(),
             request_bytes_max: size("socket.request.max.bytes").unwrap_or(0),
             idle_time_max: Duration::from_millis(size("connections.max.idle.ms").unwrap_or(usize::MAX) as u64),

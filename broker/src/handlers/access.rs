@@ -59,7 +59,8 @@ pub(super) enum ClusterState {
     /// The other cluster of the pair has taken over the clients.
     Deposed,
     /// The cluster waits for a restore. A consumer would find no offset, and commit another position. A producer would
-    /// occupy a topic, and the ACLs are missing. The commands of administrators read and commit, but never write.
+    /// occupy a topic, and the ACLs are missing. The commands of administrators pass, unless they join a
+    /// group as applications do.
     Restoring {
         by_this_client: bool,
     },
@@ -73,7 +74,7 @@ fn decide(access: Access, state: ClusterState) -> Result<(), ErrorCode> {
         (Serving, _) | (_, Always) => Ok(()),
 
         (Restoring { .. }, Member | Lookup | Forward) => Ok(()),
-        (Restoring { by_this_client: true }, Read | Coordinate | Commit) => Ok(()),
+        (Restoring { by_this_client: true }, Read | Write | Coordinate | Commit) => Ok(()),
         (Restoring { .. }, Read | Write) => Err(ErrorCode::NotLeaderOrFollower),
         (Restoring { .. }, Join | Resume | Coordinate | Commit) => Err(ErrorCode::CoordinatorLoadInProgress),
         // A member of the lost cluster gives up its assignment, so that the restore can commit offsets.
@@ -168,7 +169,7 @@ mod tests {
             (Deposed, &[Always]),
             (
                 Restoring { by_this_client: true },
-                &[Always, Read, Coordinate, Commit, Member, Lookup, Forward],
+                &[Always, Read, Write, Coordinate, Commit, Member, Lookup, Forward],
             ),
             (Restoring { by_this_client: false }, &[Always, Member, Lookup, Forward]),
         ] {

@@ -13,7 +13,7 @@ use crate::broker::Broker;
 
 /// Weir's commands, services and mirrors always mean the cluster that they connect to.
 pub(super) fn is_weir(cx: &Context) -> bool {
-    cx.software().is_some_and(|software| *software.name == *"weir")
+    cx.peer().is_weir()
 }
 
 /// The state of a cluster that accepts no writes, for one client.

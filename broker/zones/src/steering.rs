@@ -17,7 +17,7 @@ pub fn zone_of<'a>(config: &'a BrokerConfig, image: &'a Image, cx: &'a Context, 
     if wish < 0 || !steering::is_used(image, config.via) {
         return None;
     }
-    let is_weir = cx.software().is_some_and(|software| *software.name == *"weir");
+    let is_weir = cx.peer().is_weir();
     clients::of_client(config, image, cx).filter(|_| !is_weir || wish > 0 || clients::has_hint(cx))
 }
 

@@ -389,7 +389,7 @@ pub(super) fn alter(
 ) -> Result<Vec<Record>, Refusal> {
     keep_cleanup_policy(context, resource, &mut changes)?;
     check_min_isr(context, resource, &changes)?;
-    check_balancer_scope(resource, &changes)?;
+    check_scope(resource, &changes)?;
     check_lengths(changes.values().flatten())?;
     let present = context.image.configs.values(resource).map(|v| Values::clone(v)).unwrap_or_default();
     let mut values = present.clone();
@@ -458,10 +458,11 @@ fn check_min_isr(context: &Context<'_>, resource: &ConfigResource, changes: &Cha
     }
 }
 
-/// Any broker may run the balancer, so only its throttle can differ between brokers.
-fn check_balancer_scope(resource: &ConfigResource, changes: &Changes) -> Result<(), Refusal> {
+/// Any broker may run the balancer, so only its throttle can differ between brokers. A restore closes all brokers.
+fn check_scope(resource: &ConfigResource, changes: &Changes) -> Result<(), Refusal> {
     let mut set = changes.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name.as_str());
-    match set.find(|name| name.starts_with(balancer::SETTINGS_PREFIX) && *name != balancer::RATE) {
+    let is_of_balancer = |name: &str| name.starts_with(balancer::SETTINGS_PREFIX) && name != balancer::RATE;
+    match set.find(|name| is_of_balancer(name) || *name == "weir.remote.restore.pending") {
         Some(name) if resource.kind == ResourceType::BROKER && !resource.name.is_empty() => Err(
             Refusal::new(ErrorCode::InvalidConfig, format!("{name} can be set only for the whole cluster.")),
         ),

@@ -79,6 +79,11 @@ pub(crate) struct Represented {
 }
 
 impl Peer {
+    /// Whether the peer says that it is a command, a service or a node of Weir. That proves nothing.
+    pub fn is_weir(&self) -> bool {
+        self.software.get().is_some_and(|software| *software.name == *"weir")
+    }
+
     /// Whether the peer is a follower. Such a connection is used only for replication.
     pub fn is_follower(&self) -> bool {
         self.is_follower.load(Ordering::Relaxed)

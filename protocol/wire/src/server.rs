@@ -10,6 +10,7 @@
 
 mod connection;
 mod dispatch;
+mod incomplete_access;
 mod queue;
 mod security;
 mod shared;
@@ -109,6 +110,8 @@ pub struct ServerConfig {
     /// The memory for in-flight frames. All listeners of a node share it.
     pub budget: Arc<FrameBudget>,
     pub authorizer: Arc<dyn Authorizer>,
+    /// Whether the users and ACLs are still to be restored. None means never.
+    pub awaits_access: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     /// None if auditing is disabled.
     pub auditor: Option<Arc<dyn Auditor>>,
     pub observer: Arc<dyn Observer>,
@@ -134,6 +137,7 @@ impl ServerConfig {
             socket: host::SocketOptions::default(),
             budget: FrameBudget::new(bounds::REQUEST_BYTES_IN_FLIGHT_MAX),
             authorizer: Arc::new(AllowAll),
+            awaits_access: None,
             auditor: None,
             observer: Arc::new(Blind),
             pending_responses_max: bounds::PENDING_RESPONSES_MAX,

@@ -50,31 +50,38 @@ pub fn send(connection: &TcpStream, key: ApiKey, body: Json) -> Json {
     response
 }
 
+/// Sends one request, and returns whether the node closes the connection instead of responding.
+pub fn is_dropped(mut connection: &TcpStream, key: ApiKey, body: &Json) -> bool {
+    connection.write_all(&encode(key, body)).expect("the connection is open");
+    connection.set_read_timeout(Some(WITHIN)).expect("a time-out can be set");
+    read_frame(&mut connection).is_err_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof)
+}
+
+fn version_of(key: ApiKey) -> i16 {
+    // Produce 13 needs topic ids.
+    if key == ApiKey::Produce { 12 } else { *key.stable_versions().end() }
+}
+
+fn encode(key: ApiKey, body: &Json) -> Vec<u8> {
+    let (version, mut out) = (version_of(key), Encoder::new());
+    let request = value::of_key(key, "request").expect("the key has a request");
+    RequestHeader { key, version, correlation_id: 0, client_id: None }
+        .encode(&mut out)
+        .expect("the header is valid");
+    let fields = value::from_json(request, body, version).expect("the fields exist");
+    value::encode(request, &fields, &mut out, version).expect("the request is valid");
+    frame(&out.into_bytes().expect("it is in memory"))
+}
+
 fn exchange(
     connection: &TcpStream,
     key: ApiKey,
     bodies: impl ExactSizeIterator<Item = Json>,
     mut each: impl FnMut(Json),
 ) {
-    // Produce 13 needs topic ids.
-    let version = if key == ApiKey::Produce { 12 } else { *key.stable_versions().end() };
-    let [request, response] =
-        ["request", "response"].map(|kind| value::of_key(key, kind).expect("the key has both messages"));
-    let (count, mut frames) = (bodies.len(), Vec::new());
-    for body in bodies {
-        let mut out = Encoder::new();
-        RequestHeader { key, version, correlation_id: 0, client_id: None }
-            .encode(&mut out)
-            .expect("the header is valid");
-        value::encode(
-            request,
-            &value::from_json(request, &body, version).expect("the fields exist"),
-            &mut out,
-            version,
-        )
-        .expect("the request is valid");
-        frames.extend(frame(&out.into_bytes().expect("it is in memory")));
-    }
+    let (count, version) = (bodies.len(), version_of(key));
+    let frames: Vec<u8> = bodies.flat_map(|body| encode(key, &body)).collect();
+    let response = value::of_key(key, "response").expect("the key has a response");
     let mut peer = connection.try_clone().expect("the socket is open");
     peer.set_read_timeout(Some(WITHIN)).expect("a time-out can be set");
     let mut responses = std::io::BufReader::new(connection);

@@ -270,6 +270,7 @@ fn shared_by_listeners(
         quotas: ConnectionQuotas::unlimited(),
         request_time_quotas: Arc::new(request_time_quotas),
         watcher: Arc::new(Watcher { metrics: Arc::clone(metrics), telemetry: Arc::clone(telemetry) }),
+        metadata: Arc::clone(metadata),
     }
 }
 

@@ -14,6 +14,7 @@ use protocol::header::RequestHeader;
 use protocol::{ApiKey, DecodeError, Decoder, Str};
 
 use super::Shared;
+use super::incomplete_access::{hides_refusals, without_refusal};
 use super::queue::{RequestInfo, ResponseQueue};
 use super::security::{Gate, LogIn};
 use crate::BoxFuture;
@@ -83,6 +84,7 @@ impl Session {
                 let (key, version) = response
                     .as_ref()
                     .map_or((ApiKey::SaslAuthenticate, 0), |(key, version, _)| (*key, *version));
+                let response = response.filter(|_| !hides_refusals(shared));
                 let last = response.map(|(_, _, response)| EncodedReply::Now(response));
                 Err(Refused::Last(key, version, delay_rejection(shared, delay, last, &why)))
             }
@@ -119,10 +121,15 @@ pub(super) async fn handle(
         let key = context.key;
         let version = context.version;
         let audit = AuditedRequest::of(&context, &body);
+        // This precedes the authorization, because the cluster may open in between.
+        let hides_refusals = hides_refusals(shared);
         let mut ordered = (route.start)(context, body)
             .map_err(|e| Refused::Close(format!("cannot decode the body of {key} v{version}: {e}")))?;
         if let Some(audit) = audit {
             ordered = Box::pin(async move { audit.follow(ordered.await) });
+        }
+        if hides_refusals {
+            ordered = Box::pin(async move { without_refusal(ordered.await) });
         }
         Ok((key, version, ordered))
     });

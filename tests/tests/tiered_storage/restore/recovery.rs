@@ -157,7 +157,8 @@ fn a_restoring_cluster_is_closed_to_applications_and_services_until_its_acls_are
     site.create("taken", "-p 1");
     let retriable = [ErrorCode::LeaderNotAvailable, ErrorCode::NotLeaderOrFollower, ErrorCode::NotController];
     assert_eq!(errors_of_application(&site), retriable.map(|it| i64::from(it.code())));
-    assert_ne!(tests::command::weir(&site.cli.0, "produce taken -v early --timeout 1").code, 0);
+    site.create("notes", "-p 1");
+    site.weir("produce notes -v early");
     assert_eq!(http(port, "/subjects").unwrap().0, 500);
     site.weir("cluster restore");
     LONG_WAIT.until("the registry serves", || http(port, "/subjects").unwrap().0 == 200);
@@ -171,6 +172,41 @@ fn a_restoring_cluster_is_closed_to_applications_and_services_until_its_acls_are
     let source = CLUSTER_ID.trim_start_matches("cluster.id=");
     site.cli.assert_fails(&format!("cluster restore --source {source}"), "keeps consumers and producers out");
     assert_eq!(errors_of_application(&site)[1], i64::from(retriable[1].code()));
+}
+
+#[test]
+fn a_client_whose_user_or_acl_is_not_restored_yet_gets_no_error_after_which_it_gives_up() {
+    let mut node = Node::start(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    let (own, sasl, controller) = (node.port, free_port(), node.controller_port);
+    node.stop();
+    node.add_settings([
+        format!("listeners=PLAINTEXT://:{own},SASL_PLAINTEXT://:{sasl},CONTROLLER://:{controller}")
+            .replace("//:", "//127.0.0.1:"),
+        format!("advertised.listeners=PLAINTEXT://127.0.0.1:{own},SASL_PLAINTEXT://127.0.0.1:{sasl}"),
+        "sasl.enabled.mechanisms=SCRAM-SHA-256".to_owned(),
+        "weir.remote.restore.pending=true".to_owned(),
+    ]);
+    Node::launch_all(std::slice::from_mut(&mut node));
+    let cli = Cli(node.bootstrap());
+    cli.run("acl add --allow-principal User:ann --group private").out();
+    let connect = |port| std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let are_dropped = || {
+        let log_in = connect(sasl);
+        requests::send(&log_in, ApiKey::SaslHandshake, json!({"mechanism": "SCRAM-SHA-256"}));
+        let find = json!({"coordinatorKeys": ["private"]});
+        [
+            requests::is_dropped(&log_in, ApiKey::SaslAuthenticate, &json!({})),
+            requests::is_dropped(&connect(own), ApiKey::FindCoordinator, &find),
+        ]
+    };
+    assert_eq!(are_dropped(), [true; 2]);
+    cli.assert_fails("group describe private", "GROUP_AUTHORIZATION_FAILED");
+    cli.assert_fails("config set broker 1 weir.remote.restore.pending=false", "only for the whole cluster");
+    cli.run("config set broker default weir.remote.restore.pending=false").out();
+    LONG_WAIT.until("clients are refused", || are_dropped() == [false; 2]);
 }
 
 #[test]
