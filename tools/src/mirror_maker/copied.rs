@@ -6,6 +6,7 @@
 //! **Invariant:** if a new source leader has replaced copied records, the replacements are copied too. No record is
 //! skipped when the position is beyond the end of the source log.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::client::to_message;
@@ -20,7 +21,7 @@ use super::output::Output;
 use super::plan::Flow;
 use super::positions::Known;
 use super::start::Start;
-use super::takeover;
+use super::takeover::{self, StoredSync};
 use super::translation::Translation;
 
 const FETCH_BYTES: i32 = 4 << 20;
@@ -42,8 +43,10 @@ pub(super) struct CopiedPartition {
     pub(super) reader: Option<PartitionReader>,
     pub(super) output: Output,
     start: Start,
-    /// The source and target offsets of a record that must still be compared to detect a recreated topic.
-    unproven: Option<(i64, i64)>,
+    /// The stored offset syncs, until they are checked.
+    former: Translation,
+    /// Whether the stored position lacks a topic id, so that it may belong to a deleted topic.
+    is_unproven: bool,
     committed_only: bool,
     /// The backoff after the last failure, and when it ends.
     wait: Option<(Duration, Instant)>,
@@ -71,22 +74,21 @@ impl CopiedPartition {
             Known::OtherTopic => (None, Start::Earliest),
         };
         let former = if position.is_some() { former } else { Translation::default() };
-        let is_proven = position.as_ref().is_none_or(|position| !position.topic_id.is_zero());
-        let unproven = former.last().filter(|_| !is_proven);
-        let (place, synced) = ((remote, key.1), former.last().map_or(-1, |(_, downstream)| downstream));
+        let is_unproven = position.as_ref().is_some_and(|position| position.topic_id.is_zero());
         let reader = position.map(|at| PartitionReader::new(key.clone(), topic_id, at.next(), at.epochs));
         CopiedPartition {
             host: host.clone(),
+            output: Output::new(host, (remote, key.1), metrics.clone(), flow.skips_refused),
             key,
             topic_id,
             reader,
-            output: Output::new(host, place, former, metrics.clone(), flow.skips_refused),
             start,
-            unproven,
+            former,
+            is_unproven,
             committed_only: flow.committed_only,
             wait: None,
             end: i64::MAX,
-            synced,
+            synced: -1,
             metrics: metrics.clone(),
         }
     }
@@ -109,7 +111,7 @@ impl CopiedPartition {
             && match &self.reader {
                 None => end > 0 || self.start != Start::Earliest,
                 Some(reader) => {
-                    reader.offset() != end || self.unproven.is_some() || reader.has_new_leader(source)
+                    reader.offset() != end || self.former.last().is_some() || reader.has_new_leader(source)
                 }
             }
     }
@@ -141,15 +143,7 @@ impl CopiedPartition {
         end: i64,
         may_copy: MayCopy<'_>,
     ) -> Result<(), String> {
-        if let Some(same) = self.unproven {
-            if takeover::is_other(source, target, &self.key, self.output.place(), same).await? {
-                let (topic, partition) = &self.key;
-                tracing::warn!(%topic, partition, offset = same.0, "a source record differs from its copy; copying the partition from the beginning");
-                self.reader = None;
-                self.start = Start::Earliest;
-            }
-            self.unproven = None;
-        }
+        self.check_former(source, target).await?;
         let options = FetchOptions {
             max_wait: Duration::ZERO,
             max_bytes: FETCH_BYTES,
@@ -187,6 +181,22 @@ impl CopiedPartition {
                 step => self.recover(source, &mut reader, next, step).await?,
             }
         }
+    }
+
+    /// Uses the stored offset syncs if the last one is still true.
+    async fn check_former(&mut self, source: &Cluster, target: &Cluster) -> Result<(), String> {
+        let Some(last) = self.former.last() else { return Ok(()) };
+        let found = takeover::check(source, target, &self.key, self.output.place(), last).await?;
+        let former = std::mem::take(&mut self.former);
+        if found == StoredSync::Valid {
+            (self.output.translation, self.synced) = (Arc::new(former), last.1);
+        } else if found == StoredSync::OtherRecords && self.is_unproven {
+            let (topic, partition) = &self.key;
+            tracing::warn!(%topic, partition, offset = last.0, "a source record differs from its copy; copying the partition from the beginning");
+            self.reader = None;
+            self.start = Start::Earliest;
+        }
+        Ok(())
     }
 
     async fn reader_at_start(&self, source: &Cluster) -> Result<PartitionReader, String> {
@@ -246,19 +256,24 @@ impl CopiedPartition {
         self.output.flush(target).await
     }
 
-    /// Returns an offset sync after `records_max` records, or when the partition has caught up.
-    pub(super) fn sync(&mut self, records_max: i64) -> Option<KeyValue> {
-        let (upstream, downstream) = self.output.translation.last()?;
+    /// Returns an offset sync after `records_max` records, or when the partition has caught up. The sync of the first record
+    /// precedes the first one. It shows the next process that earlier syncs belong to a deleted copy.
+    pub(super) fn syncs(&mut self, records_max: i64) -> Vec<KeyValue> {
+        let Some(last @ (_, downstream)) = self.output.translation.last() else { return Vec::new() };
         let is_all = self.next().is_some_and(|next| next >= self.end);
         let is_due = downstream != self.synced && (is_all || downstream - self.synced >= records_max);
         if !is_due {
-            return None;
+            return Vec::new();
         }
+        let first = self.output.translation.first().filter(|first| self.synced < 0 && *first != last);
         self.synced = downstream;
         let mut key = Vec::new();
         internal::put_text(&mut key, &self.key.0);
         key.extend_from_slice(&self.key.1.to_be_bytes());
-        Some((key, [upstream.to_be_bytes(), downstream.to_be_bytes()].concat()))
+        let record = |(upstream, downstream): (i64, i64)| {
+            (key.clone(), [upstream.to_be_bytes(), downstream.to_be_bytes()].concat())
+        };
+        first.into_iter().chain([last]).map(record).collect()
     }
 
     /// Marks the last offset sync as not written.

@@ -233,7 +233,6 @@ impl<'a> Copying<'a> {
         let is_same = |own: &CopiedPartition, id: &Uuid| !is_other_topic(own.topic_id, *id);
         self.partitions.retain(|key, own| found.get(key).is_some_and(|id| is_same(own, id)));
         // The offsets of a deleted copy would make groups skip records in the next one.
-        self.former.retain(|(topic, _), _| !self.topics.uncopied.contains(topic));
         for own in self.partitions.values_mut().filter(|it| self.topics.uncopied.contains(&it.key.0)) {
             own.output.translation = Arc::default();
             own.forget_sync();
@@ -317,7 +316,7 @@ impl<'a> Copying<'a> {
         };
         let partitions = self.partitions.values_mut();
         let syncs: Vec<KeyValue> =
-            partitions.filter_map(|partition| partition.sync(wished.records_max)).collect();
+            partitions.flat_map(|partition| partition.syncs(wished.records_max)).collect();
         let (client, topic) = self.syncs_topic(wished);
         let written = internal::write(client, &topic, 0, &syncs).await;
         if let Err(why) = written {

@@ -46,7 +46,6 @@ impl Output {
     pub(super) fn new(
         host: &Host,
         (topic, partition): (Str, i32),
-        translation: Translation,
         metrics: FlowMetrics,
         skips_refused: bool,
     ) -> Output {
@@ -56,7 +55,7 @@ impl Output {
             partition,
             metrics,
             skips_refused,
-            translation: Arc::new(translation),
+            translation: Arc::default(),
             done_until: None,
             producer: None,
             waiting: VecDeque::new(),

@@ -1,28 +1,39 @@
-//! Detects whether a source topic was recreated after MirrorMaker copied it.
+//! Checks the last stored offset sync, which names the same record in both clusters.
 //!
-//! MirrorMaker stores an offset but no topic id. If a recreated topic has grown beyond that offset, MirrorMaker treats
-//! it as the old topic and skips the earlier records. MirrorMaker also stores an offset sync, which identifies the same
-//! record in both clusters. This module compares those two records.
+//! If the records differ, a topic was created again, and the stored syncs would make groups skip records. MirrorMaker also
+//! stores no topic id with its position, so only this check shows that its source topic is another one.
 
 use std::time::Duration;
 
 use admin::client::to_message;
+use admin::offsets::LATEST;
 use client::consumer::pieces;
 use protocol::batch::{NO_TIMESTAMP, Record, TimestampType};
 use protocol::{ErrorCode, Str};
 use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
 
-/// Whether the two records of an offset sync differ. If either was deleted, they are assumed to match.
-pub(super) async fn is_other(
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StoredSync {
+    /// This is also assumed if retention or compaction has removed one of the records.
+    Valid,
+    BeyondTarget,
+    OtherRecords,
+}
+
+pub(super) async fn check(
     source: &Cluster,
     target: &Cluster,
     key: &NamedPartition,
     (topic, partition): (&Str, i32),
     (upstream, downstream): (i64, i64),
-) -> Result<bool, String> {
-    let Some(original) = record_at(source, &key.0, key.1, upstream).await? else { return Ok(false) };
-    let Some(copy) = record_at(target, topic, partition, downstream).await? else { return Ok(false) };
-    Ok(differ(&original, &copy))
+) -> Result<StoredSync, String> {
+    let Some(copy) = record_at(target, topic, partition, downstream).await? else {
+        let end = target.offset_for(topic, partition, LATEST).await.map_err(to_message)?;
+        return Ok(if downstream < end { StoredSync::Valid } else { StoredSync::BeyondTarget });
+    };
+    let original = record_at(source, &key.0, key.1, upstream).await?;
+    let is_other = original.is_some_and(|original| differ(&original, &copy));
+    Ok(if is_other { StoredSync::OtherRecords } else { StoredSync::Valid })
 }
 
 /// A record, and whether its timestamp is the log append time.

@@ -29,7 +29,7 @@ impl Translation {
     /// Records that `count` records starting at `upstream` were written starting at `downstream`.
     pub(super) fn note(&mut self, upstream: i64, downstream: i64, count: i64) {
         // The topic was created again at the target.
-        if self.last().is_some_and(|(_, last)| downstream < last) {
+        if self.last().is_some_and(|last| downstream <= last.1 && (upstream, downstream) != last) {
             self.runs.clear();
         }
         // Records that are copied again replace their earlier translations.
@@ -56,6 +56,11 @@ impl Translation {
         let after = self.runs.partition_point(|run| run.upstream <= upstream);
         let run = self.runs[after.checked_sub(1)?];
         Some(run.downstream + (upstream - run.upstream).min(run.count))
+    }
+
+    /// The source and target offsets of the first known record.
+    pub(super) fn first(&self) -> Option<(i64, i64)> {
+        self.runs.front().map(|run| (run.upstream, run.downstream))
     }
 
     /// The source and target offsets of the last copied record.
@@ -91,6 +96,12 @@ mod tests {
         assert_eq!((known.translate(0), known.translate(7)), (Some(15), Some(17)), "a recreated topic");
         known.note(100, 0, 5);
         assert_eq!((known.translate(1), known.translate(101)), (None, Some(1)), "a recreated copy");
+        known.note(200, 4, 1);
+        assert_eq!(
+            (known.translate(105), known.translate(200)),
+            (None, Some(4)),
+            "it has the last offset again"
+        );
     }
 
     #[test]

@@ -128,3 +128,33 @@ fn a_group_before_all_known_translations_starts_at_the_first_copied_record() {
     let _maker = Maker::weir(&file);
     b.await_rows("group describe behind", &["current_offset"], &json!([[0], [0]]));
 }
+
+#[test]
+fn the_stored_syncs_of_a_deleted_copy_make_no_group_skip_a_record() {
+    let (_nodes, [a, b], file) =
+        start("topics=t\nsync.group.offsets.enabled=true\nsync.group.offsets.interval.seconds=1\n");
+    let copy = |numbers: std::ops::Range<u32>, count: usize| {
+        a.produce("t", numbers);
+        let maker = Maker::weir(&file);
+        WAIT.until("the records are copied", || {
+            b.run("consume a.t -f earliest -e").out.lines().count() == count
+        });
+        maker
+    };
+    let await_copied_group = |group: &str, offset: i64, translated: i64| {
+        a.run(&format!("group reset-offsets {group} --topic t --to-offset {offset} --execute")).out();
+        let describe = format!("group describe {group}");
+        WAIT.until("the group is copied", || b.run(&describe).code == 0);
+        assert_eq!(b.rows(&describe, &["current_offset"]), json!([[translated], [translated]]));
+    };
+    a.create("t", 1);
+    copy(0..10, 10).stop();
+    b.run("topic delete a.t").out();
+    b.create("a.t", 1);
+    // The copy grows beyond the last offset of the deleted one.
+    let maker = copy(10..50, 40);
+    await_copied_group("at-once", 5, 0);
+    maker.stop();
+    let _maker = Maker::weir(&file);
+    await_copied_group("after-a-restart", 5, 0);
+}
