@@ -105,14 +105,14 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
     }
     let (new, gone) = changes(&image.acls, &copying.mirror, &there);
     let link = &copying.context.link;
-    for request in copying::acl_creations(new) {
+    for request in copying::acl_creations(&new) {
         let request = CreateAclsRequest { mirror: copying.mirror.name.clone(), ..request };
         let response = link.call_once(&request).await?;
         for result in response.results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
     }
-    for request in copying::acl_deletions(gone) {
+    for request in copying::acl_deletions(&gone) {
         let response = link.call_once(&request).await?;
         for result in response.filter_results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
@@ -122,15 +122,12 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
 }
 
 /// The source's ACLs that are missing here, and the copied ACLs that the source no longer has.
-fn changes<'a>(
-    here: &'a metadata::Acls,
-    mirror: &Mirror,
-    there: &'a BTreeSet<Acl>,
-) -> (Vec<&'a Acl>, Vec<&'a Acl>) {
-    let new = there.iter().filter(|acl| !here.contains(acl));
-    let own = here.iter().filter(|(id, _)| is_of_mirror(*id, &mirror.name));
-    let gone = own.map(|(_, acl)| acl).filter(|acl| !there.contains(acl));
-    (new.collect(), gone.collect())
+fn changes(here: &metadata::Acls, mirror: &Mirror, there: &BTreeSet<Acl>) -> (Vec<Acl>, Vec<Acl>) {
+    let copied: BTreeSet<&Acl> =
+        here.iter().filter(|(id, _)| is_of_mirror(*id, &mirror.name)).map(|(_, acl)| acl).collect();
+    copying::acl_changes(&here.iter().map(|(_, acl)| acl.clone()).collect(), there, |acl| {
+        copied.contains(acl)
+    })
 }
 
 fn check_code(code: i16, what: &str) -> Result<(), SyncError> {
@@ -185,6 +182,6 @@ mod tests {
             .with(&records.map(|(id, topic)| Record::from(record(id, &allowed(topic)))).collect::<Vec<_>>());
         let there = BTreeSet::from([allowed("granted here"), allowed("new")]);
         let (new, gone) = changes(&image.acls, &mirror, &there);
-        assert_eq!((new, gone), (vec![&allowed("new")], vec![&allowed("revoked")]));
+        assert_eq!((new, gone), (vec![allowed("new")], vec![allowed("revoked")]));
     }
 }

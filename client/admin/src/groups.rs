@@ -1,5 +1,6 @@
 //! Groups of all four types: classic, consumer, share and streams.
 
+pub mod copying;
 pub mod describe;
 pub mod function_errors;
 pub mod in_flight;
@@ -82,6 +83,10 @@ impl Listed {
                 .await
                 .map_err(AdminError::from),
         }
+    }
+
+    pub fn with_offsets(&self, offsets: GroupOffsets) -> copying::GroupCopy {
+        copying::GroupCopy { name: Str::from(self.name.as_str()), is_share: self.is_share(), offsets }
     }
 
     /// `share`, `streams`, `connect` and so on.

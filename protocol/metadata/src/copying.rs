@@ -1,7 +1,8 @@
-//! Decides the requests that copy topics, ACLs and quotas into a cluster. Mirrors, `weir mirror run`, `weir mirror access`
-//! and restores differ only in what they want there, and in how they send a request.
+//! Decides what a copy of topics, ACLs and quotas changes in a cluster, and in which order. Mirrors, standbys,
+//! `weir mirror run`, `weir mirror access` and restores differ only in what they want there, and in how they send a change.
+//! A standby sends its changes to its controller. The others send the requests of this module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -32,6 +33,22 @@ pub type Quotas = BTreeMap<QuotaKey, f64>;
 /// None removes a quota.
 pub type QuotaChanges = Vec<(QuotaKey, Option<f64>)>;
 
+/// The wanted values that are not present, and then None for the other present keys that are removable.
+pub fn changes<'a, K: Ord, V: PartialEq>(
+    present: &'a BTreeMap<K, V>,
+    wanted: &'a BTreeMap<K, V>,
+    is_removable: impl Fn(&K) -> bool,
+) -> impl Iterator<Item = (&'a K, Option<&'a V>)> {
+    let set = wanted.iter().filter(|(key, value)| present.get(*key) != Some(*value));
+    let gone = present.keys().filter(move |key| !wanted.contains_key(*key) && is_removable(key));
+    set.map(|(key, value)| (key, Some(value))).chain(gone.map(|key| (key, None)))
+}
+
+/// The replication factor of a new copy. `usual` is the `default.replication.factor` of its cluster.
+pub fn replicas_of_copy(source: usize, brokers: usize, usual: usize) -> usize {
+    source.min(brokers).max(usual)
+}
+
 /// Whether the source has described a topic of its users.
 pub fn can_be_copied(topic: &MetadataResponseTopic) -> bool {
     topic.error_code == ErrorCode::None.code() && !topic.partitions.is_empty() && !topic.is_internal
@@ -59,39 +76,53 @@ pub fn config_changes(
     wanted: &Values,
     is_removable: impl Fn(&Str) -> bool,
 ) -> Vec<AlterableConfig> {
-    let change = |name: &Str, value: Option<&Str>| AlterableConfig {
+    let change = |(name, value): (&Str, Option<&Str>)| AlterableConfig {
         name: name.clone(),
         config_operation: if value.is_some() { SET } else { DELETE },
         value: value.cloned(),
         ..Default::default()
     };
-    let set = wanted.iter().filter(|(name, value)| present.get(*name) != Some(*value));
-    let gone = present.keys().filter(|name| !wanted.contains_key(*name) && is_removable(name));
-    set.map(|(name, value)| change(name, Some(value))).chain(gone.map(|name| change(name, None))).collect()
+    changes(present, wanted, is_removable).map(change).collect()
 }
 
-fn denies(acl: &Acl) -> bool {
-    acl.permission_type == Permission::Deny.code()
+/// The ACLs that are missing, and the other present ones that are removable.
+pub fn acl_changes(
+    present: &BTreeSet<Acl>,
+    wanted: &BTreeSet<Acl>,
+    is_removable: impl Fn(&Acl) -> bool,
+) -> (Vec<Acl>, Vec<Acl>) {
+    let gone = present.difference(wanted).filter(|acl| is_removable(acl));
+    (wanted.difference(present).cloned().collect(), gone.cloned().collect())
 }
 
-/// Each DENY precedes every ALLOW, so that an interrupted copy allows nothing that the whole one denies.
+/// Changes of ACLs are made in the order of this key, so that an interrupted copy allows nothing that is denied both
+/// before and after the copy.
+pub fn acl_order(acl: &Acl, is_deleted: bool) -> (bool, bool) {
+    let denies = acl.permission_type == Permission::Deny.code();
+    (is_deleted, denies == is_deleted)
+}
+
+fn in_order<'a>(acls: impl IntoIterator<Item = &'a Acl>, is_deleted: bool) -> Vec<&'a Acl> {
+    let mut acls = Vec::from_iter(acls);
+    acls.sort_by_key(|acl| acl_order(acl, is_deleted));
+    acls
+}
+
 pub fn acl_creations<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<CreateAclsRequest> {
-    let (first, last): (Vec<_>, Vec<_>) = acls.into_iter().partition(|acl| denies(acl));
     let request = |some: &[&Acl]| CreateAclsRequest {
         creations: some.iter().map(|acl| acl.creation()).collect(),
         ..Default::default()
     };
-    [first, last].concat().chunks(ACLS_PER_REQUEST_MAX).map(request).collect()
+    in_order(acls, false).chunks(ACLS_PER_REQUEST_MAX).map(request).collect()
 }
 
-/// Each DENY goes after every ALLOW. Send these requests after the creations.
+/// Send these requests after the creations.
 pub fn acl_deletions<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<DeleteAclsRequest> {
-    let (last, first): (Vec<_>, Vec<_>) = acls.into_iter().partition(|acl| denies(acl));
     let request = |some: &[&Acl]| DeleteAclsRequest {
         filters: some.iter().map(|acl| acl.exact_filter()).collect(),
         ..Default::default()
     };
-    [first, last].concat().chunks(ACLS_PER_REQUEST_MAX).map(request).collect()
+    in_order(acls, true).chunks(ACLS_PER_REQUEST_MAX).map(request).collect()
 }
 
 /// The ACL with which `weir mirror cutover --deny-writes` stops the producers of a topic at the source.
@@ -136,9 +167,7 @@ pub fn quota_changes(
     wanted: &Quotas,
     is_removable: impl Fn(&QuotaKey) -> bool,
 ) -> QuotaChanges {
-    let set = wanted.iter().filter(|(key, limit)| present.get(*key) != Some(*limit));
-    let gone = present.keys().filter(|key| !wanted.contains_key(*key) && is_removable(key));
-    set.map(|(key, limit)| (key.clone(), Some(*limit))).chain(gone.map(|key| (key.clone(), None))).collect()
+    changes(present, wanted, is_removable).map(|(key, limit)| (key.clone(), limit.copied())).collect()
 }
 
 /// A request must not repeat an entity.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use admin::client::Client;
-use metadata::Acl;
+use metadata::{Acl, copying};
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
 use super::plan::Flow;
@@ -17,7 +17,7 @@ pub(super) async fn take_over(flow: &Flow, source: &Client, target: &Client) -> 
     let Some(there) = admin::acls::all_if_any(source).await? else { return Ok(()) };
     let Some(here) = admin::acls::all_if_any(target).await? else { return Ok(()) };
     let wanted: BTreeSet<Acl> = there.iter().filter_map(|entry| at_target(flow, entry)).collect();
-    let missing: Vec<Acl> = wanted.difference(&here).cloned().collect();
+    let (missing, _) = copying::acl_changes(&here, &wanted, |_| false);
     Ok(admin::acls::create(target, &missing).await?)
 }
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use admin::client::{Client, to_message};
+use admin::client::Client;
+use admin::groups::copying::{self, GroupCopy, Keep};
 use admin::groups::{self, Listed};
 use admin::offsets::EARLIEST;
-use futures_util::future::join_all;
-use protocol::{CollectMap, Str, Uuid};
+use protocol::{CollectMap, Str};
 use tokio::sync::mpsc;
 use wire::client::{CommittedOffset, GroupOffsets, NamedPartition};
 
@@ -17,7 +17,6 @@ use super::plan::Flow;
 use super::translation::Translation;
 
 const CHECKPOINTS_PER_BATCH_MAX: usize = 1000;
-const COMMITS_AT_ONCE: usize = 64;
 
 /// A group's source offset and translated offset, by target partition.
 type Translated = BTreeMap<NamedPartition, (i64, CommittedOffset)>;
@@ -132,17 +131,17 @@ impl<'a> Groups<'a> {
                 wanted.entry(place.clone()).or_insert_with(|| start.clone());
             }
             if let Some(Ok(own)) = own.get(group) {
-                keep_ahead(&mut wanted, own);
+                Keep::Ahead.apply(&mut wanted, own);
             }
-            ahead.extend((!wanted.is_empty()).then_some((group, wanted)));
+            if !wanted.is_empty() {
+                ahead.push(GroupCopy { name: group.clone(), is_share: false, offsets: wanted });
+            }
         }
-        let topic_names = self.target.topic_names().await?;
-        for some in ahead.chunks(COMMITS_AT_ONCE) {
-            let commits: Vec<_> =
-                some.iter().map(|(group, wanted)| self.commit_group(group, wanted, &topic_names)).collect();
-            for ((group, _), committed) in some.iter().zip(join_all(commits).await) {
-                committed
-                    .unwrap_or_else(|why| tracing::warn!(%group, why, "cannot copy the offsets of a group"));
+        let results =
+            copying::copy(&self.target, &ahead, Keep::Ahead, &self.target.topic_names().await?).await;
+        for (group, result) in ahead.iter().zip(results) {
+            if let Err(why) = result {
+                tracing::warn!(group = %group.name, %why, "cannot copy the offsets of a group");
             }
         }
         Ok(())
@@ -159,25 +158,6 @@ impl<'a> Groups<'a> {
             .filter_map(|(place, start)| Some(((*sources.get(&place)?).clone(), (place, start))))
             .collect_map()
     }
-
-    async fn commit_group(
-        &self,
-        group: &Str,
-        wanted: &GroupOffsets,
-        topic_names: &BTreeMap<Uuid, Str>,
-    ) -> Result<(), String> {
-        let mut wanted = wanted.clone();
-        keep_ahead(&mut wanted, &self.target.cluster.confirmed_offsets(group).await.map_err(to_message)?);
-        match wanted.is_empty() {
-            true => Ok(()),
-            false => Ok(groups::offsets::commit(&self.target, group, &wanted, topic_names).await?),
-        }
-    }
-}
-
-/// Never rewinds a group that is further ahead at the target.
-fn keep_ahead(wanted: &mut GroupOffsets, own: &GroupOffsets) {
-    wanted.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
 }
 
 impl Round {

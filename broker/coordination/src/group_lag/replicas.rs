@@ -148,26 +148,16 @@ impl Lookups<'_> {
     }
 }
 
-/// Omits the partitions whose leaders do not respond. A local follower saves a request, but its value may be slightly
-/// lower.
-pub async fn high_watermarks(
+/// The offsets that the leaders report, without those that do not respond. A local follower's would be too low for a moment.
+pub async fn leader_offsets(
     group_lag: &GroupLag,
     partitions: impl IntoIterator<Item = TopicPartition>,
-) -> BTreeMap<TopicPartition, Offset> {
-    let all = offsets(group_lag, partitions, |_| true).await;
-    all.into_iter().map(|(partition, offsets)| (partition, offsets.high_watermark)).collect_map()
-}
-
-async fn offsets(
-    group_lag: &GroupLag,
-    partitions: impl IntoIterator<Item = TopicPartition>,
-    is_usable: fn(&Arc<Partition>) -> bool,
 ) -> BTreeMap<TopicPartition, Offsets> {
     let image = group_lag.logs.metadata.applied();
     let mut known = BTreeMap::new();
     let mut elsewhere = BTreeMap::<i32, LagQuery>::new();
     for partition in partitions {
-        if let Some(replica) = local(group_lag, &image, &partition).filter(is_usable) {
+        if let Some(replica) = local(group_lag, &image, &partition).filter(|it| it.role() == Role::Leader) {
             known.insert(partition, replica.offsets());
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
@@ -178,14 +168,6 @@ async fn offsets(
     let response = query_leaders(group_lag, &image, elsewhere).await;
     known.extend(response.into_iter().map(|(partition, (offsets, _))| (partition, offsets)));
     known
-}
-
-/// The offsets that the leaders report. Those of a local follower would be too low for a moment.
-pub async fn leader_offsets(
-    group_lag: &GroupLag,
-    partitions: impl IntoIterator<Item = TopicPartition>,
-) -> BTreeMap<TopicPartition, Offsets> {
-    offsets(group_lag, partitions, |replica| replica.role() == Role::Leader).await
 }
 
 /// Queries the leaders concurrently, so that unreachable brokers cost one time-out together.

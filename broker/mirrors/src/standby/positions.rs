@@ -1,10 +1,8 @@
-//! Copies the offsets of all groups, with one request to each broker of the primary. Its offsets always replace local ones.
-//!
-//! **Invariant:** a copied offset never exceeds the end of the copy, where a promoted standby writes other records.
+//! Reads the offsets of all groups, with one request to each broker of the primary, and removes those that it no longer has.
+//! `groups::pass` stores them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use coordination::group_lag;
 use coordinator::{GroupOperation, TopicPartition};
 use futures_util::future::{join, join_all};
 use metadata::pair::objects::calls::{GroupPositions, ObjectCall, Positions, Shards, reply_in};
@@ -17,10 +15,8 @@ use super::Standby;
 use crate::MirrorContext;
 use crate::copying::Copying;
 use crate::error::SyncError;
+use crate::groups::pass::{self, GROUPS_AT_ONCE, SourceGroup, is_copy};
 use crate::groups::{CommittedOffsets, OffsetKind};
-
-/// Leaves room for clients in the queues of the coordinator.
-const CONCURRENT_GROUPS_MAX: usize = 128;
 
 type Group = (OffsetKind, CommittedOffsets);
 type OffsetsByGroup = BTreeMap<Str, Group>;
@@ -50,7 +46,7 @@ async fn read(context: &MirrorContext, wanted: &Shards) -> Result<OffsetsByGroup
             .extend(groups.filter_map(|it| Some((it.group_id, OffsetKind::of_protocol(&it.protocol_type)?))));
     }
     let mut groups = OffsetsByGroup::new();
-    for some in listed.chunks(CONCURRENT_GROUPS_MAX) {
+    for some in listed.chunks(GROUPS_AT_ONCE) {
         let reads: Vec<_> = some.iter().map(|(name, kind)| kind.all_here(context, name)).collect();
         for (offsets, (name, kind)) in join_all(reads).await.into_iter().zip(some) {
             groups.insert(name.clone(), (*kind, offsets?));
@@ -86,22 +82,16 @@ fn encode(image: &Image, (kind, offsets): Group) -> Positions {
 fn decode(image: &Image, mirror: &Mirror, positions: Positions) -> Group {
     let mut offsets = CommittedOffsets::new();
     for (id, partitions) in positions.topics {
-        let topic = id.parse().ok().and_then(|id| image.topics.by_id(id));
-        let Some(topic) = topic.filter(|it| is_copy(image, mirror, &it.name)) else { continue };
+        let Some(topic) = id.parse().ok().and_then(|id| image.topics.by_id(id)) else { continue };
         for (index, (offset, leader_epoch, metadata)) in partitions {
-            if topic.partition(index).is_some() {
-                offsets.insert(
-                    (topic.name.clone(), index),
-                    CommittedOffset { offset, leader_epoch, metadata: metadata.into() },
-                );
+            let partition = (topic.name.clone(), index);
+            if is_copy(image, mirror, &partition) {
+                offsets
+                    .insert(partition, CommittedOffset { offset, leader_epoch, metadata: metadata.into() });
             }
         }
     }
     (if positions.is_share { OffsetKind::Share } else { OffsetKind::Committed }, offsets)
-}
-
-fn is_copy(image: &Image, mirror: &Mirror, topic: &str) -> bool {
-    Mirror::of_topic(image, topic) == Some(&mirror.name)
 }
 
 /// The groups of all brokers of the primary. A shard counts only if exactly one broker has reported it.
@@ -149,72 +139,51 @@ pub(super) async fn copy(copying: &Copying, standby: &Standby) -> Result<(), Syn
             && (copying.mirror.has_group(name) || deliveries::is_group(name))
             && here.get(name).map_or(!group.1.is_empty(), |present| *present != *group)
     });
-    let mut result = limit_to_copies(context, &mut wanted).await;
-    let wanted: Vec<_> = wanted.into_iter().collect();
-    for some in wanted.chunks(CONCURRENT_GROUPS_MAX) {
-        let stores: Vec<_> =
-            some.iter().map(|(name, group)| store(copying, name, group, here.get(name))).collect();
-        for (stored, (name, _)) in join_all(stores).await.into_iter().zip(some) {
-            result =
-                result.and(stored.map_err(|why| SyncError::NotStored {
-                    what: format!("group {name}"),
-                    why: why.to_string(),
-                }));
-        }
+    let wanted: Vec<_> =
+        wanted.into_iter().map(|(name, (kind, offsets))| SourceGroup { name, kind, offsets }).collect();
+    let mut result = Ok(());
+    for some in wanted.chunks(GROUPS_AT_ONCE) {
+        let removals: Vec<_> = some.iter().map(|it| remove_gone(copying, it, here.get(&it.name))).collect();
+        result = result.and(first_failure(some, join_all(removals).await));
     }
+    let result = result.and(first_failure(&wanted, pass::copy(copying, &wanted).await));
     let is_complete = shards.indexes.len() as i32 == shards.count
         && (own.count > 0 || shards.count == 0)
         && own_shards(context).indexes == own.indexes;
     result.and(is_complete.then_some(()).ok_or(SyncError::UnknownGroups))
 }
 
-/// Removes the groups that read a partition whose end is unknown, and then fails.
-async fn limit_to_copies(context: &MirrorContext, groups: &mut OffsetsByGroup) -> Result<(), SyncError> {
-    let partitions: BTreeSet<TopicPartition> =
-        groups.values().flat_map(|(_, it)| it.keys().cloned()).collect();
-    let ends = group_lag::leader_offsets(&context.group_lag, partitions).await;
-    let count = groups.len();
-    groups.retain(|_, (_, offsets)| offsets.keys().all(|partition| ends.contains_key(partition)));
-    for (partition, committed) in groups.values_mut().flat_map(|(_, offsets)| offsets.iter_mut()) {
-        let end = ends[partition].high_watermark.0;
-        if committed.offset > end {
-            committed.offset = end;
-            committed.leader_epoch = -1;
-        }
-    }
-    (groups.len() == count).then_some(()).ok_or(SyncError::UnknownEnds)
+fn first_failure<T>(groups: &[SourceGroup], results: Vec<Result<T, SyncError>>) -> Result<(), SyncError> {
+    groups.iter().zip(results).try_for_each(|(group, result)| {
+        let failure = |why: SyncError| SyncError::NotStored {
+            what: format!("group {}", group.name),
+            why: why.to_string(),
+        };
+        result.map(drop).map_err(failure)
+    })
 }
 
-async fn store(
+/// Deletes the offsets that the primary no longer has. Deletes the group if it then has none, or is of another kind there.
+async fn remove_gone(
     copying: &Copying,
-    name: &Str,
-    (kind, wanted): &Group,
+    wanted: &SourceGroup,
     present: Option<&Group>,
 ) -> Result<(), SyncError> {
-    let context = &*copying.context;
+    let Some((kind, present)) = present else { return Ok(()) };
+    let (context, name) = (&*copying.context, &wanted.name);
     let image = context.metadata.applied();
-    let mut changed = wanted.clone();
-    if let Some((present_kind, present)) = present {
-        let is_gone =
-            |it: &&TopicPartition| !wanted.contains_key(*it) && is_copy(&image, &copying.mirror, &it.0);
-        let gone: Vec<TopicPartition> = present.keys().filter(is_gone).cloned().collect();
-        if present_kind != kind || wanted.is_empty() && gone.len() == present.len() {
-            match context
-                .groups
-                .submit(name, |ticket| GroupOperation::DeleteGroup(name.clone(), ticket))?
-                .await?
-            {
-                ErrorCode::None | ErrorCode::GroupIdNotFound => {}
-                code => return Err(code.into()),
-            }
-        } else if gone.is_empty() {
-            changed.retain(|partition, offset| present.get(partition) != Some(&*offset));
-        } else {
-            kind.delete(context, name, gone).await?;
+    let is_gone =
+        |it: &&TopicPartition| !wanted.offsets.contains_key(*it) && is_copy(&image, &copying.mirror, it);
+    let gone: Vec<TopicPartition> = present.keys().filter(is_gone).cloned().collect();
+    if *kind != wanted.kind || wanted.offsets.is_empty() && gone.len() == present.len() {
+        match context.groups.submit(name, |ticket| GroupOperation::DeleteGroup(name.clone(), ticket))?.await?
+        {
+            ErrorCode::None | ErrorCode::GroupIdNotFound => Ok(()),
+            code => Err(code.into()),
         }
-    }
-    match changed.is_empty() || kind.store(context, name, &changed).await? {
-        true => Ok(()),
-        false => Err(ErrorCode::NonEmptyGroup.into()),
+    } else if gone.is_empty() {
+        Ok(())
+    } else {
+        kind.delete(context, name, gone).await
     }
 }

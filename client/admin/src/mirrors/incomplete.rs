@@ -16,12 +16,13 @@ use metadata::pair::calls::Cut;
 use metadata::pair::{Pair, Phase, is_saved_topic, saved_topic};
 use protocol::Str;
 use wire::client::saved::{Tail, TailLog};
-use wire::client::{ClusterError, EARLIEST, FetchOptions, LATEST, NamedPartition};
+use wire::client::{ClusterError, CommittedOffset, EARLIEST, FetchOptions, LATEST, NamedPartition};
 
 use self::scan::Scan;
 use super::transactions::{Producers, some_of};
 use super::{Ends, known, lost_markers, offsets, pair};
 use crate::client::Client;
+use crate::groups::copying::{self, Keep};
 use crate::wait_limit::Deadline;
 use crate::{AdminError, ErrorKind, groups};
 
@@ -245,23 +246,17 @@ async fn cut(
 
 /// Moves groups back to the ends of the logs. They would otherwise skip the next records.
 async fn limit_groups(client: &Client, ends: &Ends) -> Result<(), AdminError> {
-    let topic_names = client.topic_names().await?;
-    for group in super::groups::all_groups(client).await? {
-        let mut positions = group.positions(client).await?;
-        positions.retain(|partition, position| ends.get(partition).is_some_and(|end| *end < position.offset));
-        for (partition, position) in &mut positions {
-            position.offset = ends[partition];
-            position.leader_epoch = -1;
-        }
-        if positions.is_empty() {
-            continue;
-        }
-        if group.is_share() {
-            let starts = positions.into_iter().map(|(partition, it)| (partition, it.offset)).collect();
-            groups::share_offsets::alter(client, &group.name, &starts).await?;
-        } else {
-            groups::offsets::commit(client, &group.name, &positions, &topic_names).await?;
-        }
+    let listed = super::groups::all_groups(client).await?;
+    let mut positions = groups::positions_of(client, &listed).await;
+    let mut copies = Vec::new();
+    for group in &listed {
+        let limited = |(partition, position): (NamedPartition, CommittedOffset)| {
+            let end = *ends.get(&partition).filter(|end| **end < position.offset)?;
+            Some((partition, position.limited_to(end)))
+        };
+        let own = positions.remove(group.name.as_str()).transpose()?.unwrap_or_default();
+        copies.push(group.with_offsets(own.into_iter().filter_map(limited).collect()));
     }
-    Ok(())
+    let results = copying::copy(client, &copies, Keep::Nothing, &client.topic_names().await?).await;
+    results.into_iter().try_for_each(|result| result.map(drop))
 }

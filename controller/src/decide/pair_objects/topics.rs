@@ -8,7 +8,7 @@ use metadata::deletions::{KeptTopic, START_OF};
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::pair::objects::calls::ObjectChange;
 use metadata::pair::objects::{DELETED_AT, PARTITIONS, REPLICAS, TOPIC_ID, deleted_ms};
-use metadata::{ConfigResource, Image, Mirror, Record, Topic};
+use metadata::{ConfigResource, Image, Mirror, Record, Topic, copying};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::{CreateTopicsRequest, RemoveTopicRecord};
@@ -28,7 +28,7 @@ struct Wanted {
     name: Str,
     id: Uuid,
     partitions: i32,
-    replicas: i16,
+    replicas: usize,
     configs: Changes,
 }
 
@@ -114,12 +114,12 @@ fn create(
     wanted.configs.insert(Str::from_static(TOPIC_MIRROR), Some(mirror.into()));
     wanted.configs.insert(Str::from_static(TOPIC_SOURCE_ID), Some(id.clone()));
     let set = wanted.configs.into_iter().filter(|(_, value)| value.is_some());
-    let usual: i16 = configs::cluster_value(context, "default.replication.factor").parse().unwrap_or(1);
-    let brokers = i16::try_from(usable_brokers(image).len()).unwrap_or(i16::MAX);
+    let usual = configs::cluster_value(context, "default.replication.factor").parse().unwrap_or(1);
+    let replicas = copying::replicas_of_copy(wanted.replicas, usable_brokers(image).len(), usual);
     let topic = CreatableTopic {
         name: wanted.name,
         num_partitions: wanted.partitions.min(ADDED_PARTITIONS_MAX),
-        replication_factor: wanted.replicas.min(brokers).max(usual),
+        replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
         configs: set
             .map(|(name, value)| CreatableTopicConfig { name, value, ..Default::default() })
             .collect(),

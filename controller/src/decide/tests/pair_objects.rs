@@ -97,6 +97,32 @@ fn a_standby_keeps_only_the_objects_that_it_had_before() {
 }
 
 #[test]
+fn an_interrupted_import_leaves_no_allow_without_its_deny() {
+    let [a, mut b] = paired();
+    set(&mut b, &ConfigResource { kind: ResourceType::MIRROR, name: "m".into() }, "sync.acls", "true");
+    let with_acls = |mut world: World, topic: &str| {
+        let acl = |(user, permission): (&str, protocol::access::Permission)| metadata::Acl {
+            principal: user.into(),
+            permission_type: permission.code(),
+            ..metadata::copying::fence(&topic.into())
+        };
+        let users = if topic == "new" { ["User:*", "User:eve"] } else { ["User:eve", "User:*"] };
+        let permissions = [protocol::access::Permission::Allow, protocol::access::Permission::Deny];
+        for acl in users.into_iter().zip(permissions).map(acl) {
+            let request = metadata::copying::acl_creations([&acl]).remove(0);
+            let records =
+                create_acls(&world.context(), &request, &mut Random(&mut || world.entropy.u64())).records;
+            world.apply(&records);
+        }
+        world
+    };
+    let changes = import_of(&with_acls(a, "new"), &with_acls(b, "old"), None).changes;
+    let acls = changes.iter().filter_map(|change| change.key.acl());
+    let order = acls.map(|acl| format!("{} {}", acl.resource_name, acl.principal));
+    assert_eq!(Vec::from_iter(order), ["new User:eve", "new User:*", "old User:eve", "old User:*"]);
+}
+
+#[test]
 fn alter_configs_keeps_a_mirror_that_it_omits() {
     let mut world = cluster("a");
     world.create("t", &[&[1]]);

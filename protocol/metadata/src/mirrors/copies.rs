@@ -35,7 +35,11 @@ pub fn is_copied(name: &str) -> bool {
 impl Mirror {
     /// `usual` is the `default.replication.factor` of this cluster.
     pub fn replicas_of_copy(&self, source: usize, brokers: usize, usual: usize) -> usize {
-        if self.has_defaults_of_source { source.min(brokers).max(usual) } else { usual }
+        if self.has_defaults_of_source {
+            crate::copying::replicas_of_copy(source, brokers, usual)
+        } else {
+            usual
+        }
     }
 
     /// The settings that the mirror sets on a copy. `source` has all settings of the source's topic.

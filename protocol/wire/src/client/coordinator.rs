@@ -122,6 +122,13 @@ pub struct CommittedOffset {
     pub metadata: Str,
 }
 
+impl CommittedOffset {
+    /// For a copy that ends at `end`. A consumer with a later offset would skip new records or reset its position.
+    pub fn limited_to(self, end: i64) -> CommittedOffset {
+        if self.offset <= end { self } else { CommittedOffset { offset: end, leader_epoch: -1, ..self } }
+    }
+}
+
 pub type GroupOffsets = BTreeMap<NamedPartition, CommittedOffset>;
 
 impl Cluster {

@@ -157,7 +157,19 @@ fn a_fence_keeps_producers_out_of_the_source_until_a_rollback_that_was_interrupt
     // As a rollback leaves it that was killed while producers waited.
     let interrupted = ["config", "set", "topic", "orders", "weir.mirror=old", "weir.mirror.end=returning"];
     weir(&here, &interrupted).out();
-    weir(&here, &["mirror", "rollback", "old", "--from", &from]).out();
+    weir(
+        &here,
+        &["group", "reset-offsets", "billing", "--topic", "orders:0", "--to-offset", "7", "--execute"],
+    )
+    .out();
+    let deny = ["--deny-principal", "User:*", "--operation", "read", "--group", "billing"];
+    weir(&there, &[&["acl", "add"][..], &deny].concat()).out();
+    let rollback = || weir(&here, &["mirror", "rollback", "old", "--from", &from]);
+    let failed = rollback();
+    assert!(failed.code != 0 && failed.err.contains("run the command again"), "{failed:?}");
+    weir(&there, &[&["acl", "remove"][..], &deny].concat()).out();
+    rollback().out();
+    assert_eq!(offsets(&there, "billing"), offsets(&here, "billing"));
     assert_eq!(read(&there, "orders"), read(&here, "orders"));
     assert!(write(&there).code == 0 && write(&here).code != 0, "it is written there again");
 }

@@ -47,13 +47,10 @@ async fn take_over_acls(
     here: &BTreeSet<Acl>,
     output: &mut Output,
 ) -> Result<(), String> {
-    let new: Vec<Acl> = there.difference(here).filter(|acl| !copying::is_fence(acl)).cloned().collect();
     // Cluster ACLs belong to the nodes and administrators of this cluster.
-    let is_of_nodes = |acl: &&Acl| acl.resource_type == ResourceType::Cluster.code();
-    let gone: Vec<Acl> = match args.exact {
-        true => here.difference(there).filter(|acl| !is_of_nodes(acl)).cloned().collect(),
-        false => Vec::new(),
-    };
+    let is_removable = |acl: &Acl| args.exact && acl.resource_type != ResourceType::Cluster.code();
+    let (mut new, gone) = copying::acl_changes(here, there, is_removable);
+    new.retain(|acl| !copying::is_fence(acl));
     if !args.dry_run {
         admin::acls::create(client, &new).await?;
         admin::acls::delete(client, &gone).await?;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use admin::client::{Client, to_message};
 use admin::configs::{self, EntityKind};
 use admin::groups;
+use admin::groups::copying::{self, Keep};
 use admin::mirrors::comparison::{self, Kind, Scope, Sides};
 use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
@@ -187,7 +188,12 @@ async fn roll_back(
     }
     let mut output = report(topics, &before, &offsets(source, partitions).await?, clock.now() - begun);
     notes.into_iter().for_each(|note| output.note(note));
-    groups(client, source, mirror, topics, &mut output).await?;
+    if !groups(client, source, mirror, topics, &mut output).await? {
+        output.note(
+            "the source has all records, and the topics are read-only in this cluster. To copy these offsets, remove the cause and run the command again before you switch clients back",
+        );
+        return Ok(output);
+    }
     set_topics(client, topics, &[(TOPIC_END, Some("returned"))]).await?;
     output.note(
         "the source is authoritative again: switch clients back to it. The topics are read-only in this cluster; delete them to mirror them again",
@@ -357,41 +363,41 @@ async fn check_complete(
     }
 }
 
-/// Commits the local group offsets at the source. A failed group is reported and does not stop the others.
+/// Commits the local group offsets at the source. A failed group is reported and does not stop the others. Returns
+/// whether all groups are there.
 async fn groups(
     client: &Client,
     source: &Client,
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
     output: &mut Output,
-) -> Result<(), String> {
-    let topic_names = source.topic_names().await?;
+) -> Result<bool, String> {
     let mut listed = groups::listed(client, &[], &[]).await?;
     listed.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let mut positions = groups::positions_of(client, &listed).await;
+    let mut copies = Vec::new();
     for group in &listed {
         let name = &group.name;
         let mut committed = positions.remove(name.as_str()).transpose()?.unwrap_or_default();
         committed.retain(|(topic, _), _| topics.contains(topic));
         // Leader epochs differ between the clusters.
         committed.values_mut().for_each(|committed| committed.leader_epoch = -1);
-        if committed.is_empty() {
-            continue;
-        }
-        let copied = if group.is_share() {
-            let starts = committed.into_iter().map(|(partition, start)| (partition, start.offset)).collect();
-            groups::share_offsets::alter(source, name, &starts).await
-        } else {
-            groups::offsets::commit(source, name, &committed, &topic_names).await
-        };
-        if let Err(why) = copied.map_err(String::from) {
-            output.failure(format!("cannot copy the offsets of group {name} to the source: {why}"));
-        }
-        if group.has_members() {
+        if group.has_members() && !committed.is_empty() {
             output.note(format!(
                 "group {name} still has members in this cluster: records that they consume from now on will be consumed again at the source"
             ));
         }
+        copies.push(group.with_offsets(committed));
     }
-    Ok(())
+    let results = copying::copy(source, &copies, Keep::Nothing, &source.topic_names().await?).await;
+    for (group, why) in
+        copies.iter().zip(&results).filter_map(|(it, result)| Some((it, result.as_ref().err()?)))
+    {
+        output.failure(format!(
+            "cannot copy the offsets of group {} to the source: {}",
+            group.name,
+            String::from(why)
+        ));
+    }
+    Ok(results.iter().all(Result::is_ok))
 }

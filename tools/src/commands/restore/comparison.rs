@@ -91,9 +91,9 @@ impl Expected<'_> {
             let expired = receipts().map(|(at, _)| ((name.as_str().into(), at.to_string().into()), i64::MAX));
             backup.expired_before.extend(expired);
         }
-        for (id, _, offsets) in groups::wanted(self.groups, self.topics) {
-            if self.has_group(id) {
-                backup.insert(Kind::GroupOffset, id, Ok(offset_table(offsets.iter())));
+        for group in groups::wanted(self.groups, self.topics) {
+            if self.has_group(&group.name) {
+                backup.insert(Kind::GroupOffset, &group.name, Ok(offset_table(group.offsets.iter())));
             }
         }
         let of_brokers = match self.state.broker_settings.is_empty() {

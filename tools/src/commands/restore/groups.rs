@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::client::Client;
-use admin::groups::{offsets, share_offsets};
-use admin::wait_limit::Deadline;
+use admin::groups::copying::{self, GroupCopy, Keep};
 use admin::{AdminError, Remarks};
-use futures_util::{StreamExt, stream};
-use protocol::{CollectMap, ErrorCode, Str, Uuid};
+use protocol::{CollectMap, ErrorCode, Str};
 use tiered::backup::SavedGroup;
 use tiered::restore::Receipt;
 use wire::client::{CommittedOffset, NamedPartition};
@@ -16,7 +13,6 @@ use wire::client::{CommittedOffset, NamedPartition};
 use super::topics::{Restored, Wanted};
 use super::{Destination, report};
 
-const GROUPS_AT_ONCE: usize = 16;
 const RETRY_PACE: Duration = Duration::from_millis(125);
 /// The errors of a commit for a group that has members.
 const HAS_MEMBERS: [ErrorCode; 4] = [
@@ -43,34 +39,52 @@ pub(super) async fn restore(
     let ids =
         wanted.iter().zip(results).filter_map(|(topic, result)| Some((result.as_ref().ok()?.id?, topic)));
     let names = ids.map(|(id, topic)| (id, Str::from(topic.name.as_str()))).collect_map();
-    let mut commits = Vec::new();
-    for (id, is_share, offsets) in self::wanted(groups, (wanted, results)) {
-        commits.push(commit_when_empty(client, (id, is_share), offsets, &names, deadline));
-    }
-    let committed: Vec<_> = stream::iter(commits).buffered(GROUPS_AT_ONCE).collect().await;
-    let count = committed.iter().flatten().count();
-    for result in committed {
-        match result {
-            Ok(kept) => kept.into_iter().for_each(|text| remarks.note(text)),
-            Err(why) => remarks.failure(why),
+    let mut open = self::wanted(groups, (wanted, results));
+    let mut count = 0;
+    while !open.is_empty() {
+        let results = copying::copy(client, &open, Keep::Existing, &names).await;
+        // The sessions of members that joined before the cluster was closed must expire.
+        let repeats = match deadline {
+            Some(deadline) if results.iter().any(has_members) => {
+                deadline.pause(client.host.clock(), RETRY_PACE).await
+            }
+            _ => false,
+        };
+        for (group, result) in std::mem::take(&mut open).into_iter().zip(results) {
+            match result {
+                _ if repeats && has_members(&result) => open.push(group),
+                Ok(present) => {
+                    count += 1;
+                    note_kept(&group, &present, remarks);
+                }
+                Err(why) => remarks.failure(String::from(why)),
+            }
         }
     }
     count
 }
 
-/// The groups with offsets in the restored topics, and whether each is a share group.
-pub(super) fn wanted<'a>(
-    groups: &'a BTreeMap<String, SavedGroup>,
+fn has_members(result: &Result<Offsets, AdminError>) -> bool {
+    result.as_ref().is_err_and(|error| error.code().is_some_and(|code| HAS_MEMBERS.contains(&code)))
+}
+
+/// The groups with offsets in the restored topics.
+pub(super) fn wanted(
+    groups: &BTreeMap<String, SavedGroup>,
     (wanted, results): (&[Wanted], &[Result<Restored, String>]),
-) -> Vec<(&'a str, bool, Offsets)> {
+) -> Vec<GroupCopy> {
     let mut topics = Topics::new();
     for (topic, result) in wanted.iter().zip(results) {
         if let Ok(Restored { receipts, .. }) = result {
             topics.insert(topic.source.dir.id.to_string(), (Str::from(topic.name.as_str()), receipts));
         }
     }
-    let all = groups.iter().map(|(id, group)| (id.as_str(), group.is_share, limited(group, &topics)));
-    all.filter(|(.., offsets)| !offsets.is_empty()).collect()
+    let copy = |(id, group): (&String, &SavedGroup)| GroupCopy {
+        name: Str::from(id.as_str()),
+        is_share: group.is_share,
+        offsets: limited(group, &topics),
+    };
+    groups.iter().map(copy).filter(|group| !group.offsets.is_empty()).collect()
 }
 
 /// Names the groups that had not read records which the bucket lacks at the start of a partition.
@@ -101,7 +115,6 @@ pub(super) fn note_removed_records(
     }
 }
 
-/// A consumer whose offset is after the end would skip new records or reset its position.
 fn limited(group: &SavedGroup, topics: &Topics<'_>) -> Offsets {
     let mut offsets = Offsets::new();
     for (topic_id, partitions) in &group.offsets {
@@ -110,63 +123,29 @@ fn limited(group: &SavedGroup, topics: &Topics<'_>) -> Offsets {
             let Some(receipt) = usize::try_from(*partition).ok().and_then(|index| receipts.get(index)) else {
                 continue;
             };
-            let offset = receipt.start_offset.max(*offset).min(receipt.end_offset);
+            let offset = receipt.start_offset.max(*offset);
             // The new leaders reuse the epochs of the records that were lost.
             let committed =
                 CommittedOffset { offset, leader_epoch: -1, metadata: Str::from(metadata.as_str()) };
-            offsets.insert((name.clone(), *partition), committed);
+            offsets.insert((name.clone(), *partition), committed.limited_to(receipt.end_offset));
         }
     }
     offsets
 }
 
-/// Waits until the deadline for the sessions of members that joined before the cluster was closed.
-async fn commit_when_empty(
-    client: &Client,
-    group: (&str, bool),
-    wanted: Offsets,
-    names: &BTreeMap<Uuid, Str>,
-    deadline: Option<Deadline>,
-) -> Result<Option<String>, String> {
-    loop {
-        let result = commit(client, group, wanted.clone(), names).await;
-        let has_members =
-            matches!(&result, Err(error) if error.code().is_some_and(|code| HAS_MEMBERS.contains(&code)));
-        match deadline {
-            Some(deadline) if has_members && deadline.pause(client.host.clock(), RETRY_PACE).await => {}
-            _ => return Ok(result?),
-        }
-    }
-}
-
-/// Commits the offsets that the group does not have yet. Returns a note if it has others than the saved ones.
-async fn commit(
-    client: &Client,
-    (id, is_share): (&str, bool),
-    mut wanted: Offsets,
-    names: &BTreeMap<Uuid, Str>,
-) -> Result<Option<String>, AdminError> {
-    let present = match is_share {
-        true => share_offsets::read(client, id).await?,
-        false => offsets::committed(client, id).await?,
-    };
+/// Names the offsets that a group has instead of the saved ones.
+fn note_kept(group: &GroupCopy, present: &Offsets, remarks: &mut Remarks) {
     let differs = |(place, saved): (&NamedPartition, &CommittedOffset)| {
-        let own = present.get(place).filter(|own| **own != saved.offset)?;
-        Some(format!("{}:{} at {own} instead of {}", place.0, place.1, saved.offset))
+        let own = present.get(place).filter(|own| own.offset != saved.offset)?;
+        Some(format!("{}:{} at {} instead of {}", place.0, place.1, own.offset, saved.offset))
     };
-    let kept: Vec<String> = wanted.iter().filter_map(differs).collect();
-    wanted.retain(|partition, _| !present.contains_key(partition));
-    if !wanted.is_empty() && is_share {
-        let starts = wanted.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
-        share_offsets::alter(client, id, &starts).await?;
-    } else if !wanted.is_empty() {
-        offsets::commit(client, id, &wanted, names).await?;
-    }
-    Ok((!kept.is_empty()).then(|| {
-        format!(
-            "group {id} keeps the offsets that it has committed in this cluster: {}. If its consumers started before its \
+    let kept: Vec<String> = group.offsets.iter().filter_map(differs).collect();
+    if !kept.is_empty() {
+        remarks.note(format!(
+            "group {} keeps the offsets that it has committed in this cluster: {}. If its consumers started before its \
              offsets were restored, they have skipped or repeated records; see `weir group reset-offsets`",
+            group.name,
             report::some_of(&kept)
-        )
-    }))
+        ));
+    }
 }

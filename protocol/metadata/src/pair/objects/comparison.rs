@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::calls::{Content, ObjectChange, Services};
 use super::notes::{self, Note};
 use super::{Fields, Key, Kind, PARTITIONS, REPLICAS, TOPIC_ID};
-use crate::{ConfigResource, Image, Mirror, schema_validation};
+use crate::{ConfigResource, Image, Mirror, copying, schema_validation};
 
 impl Content {
     /// It has the secrets only if there is no obstacle.
@@ -23,6 +23,13 @@ impl Content {
     }
 }
 
+/// Additions precede deletions.
+fn order(change: &ObjectChange) -> (bool, Kind, Option<(bool, bool)>) {
+    let is_deleted = change.fields.values().all(Option::is_none);
+    let acl = Some(&change.key).filter(|key| key.kind == Kind::Acl).and_then(Key::acl);
+    (is_deleted, change.key.kind, acl.map(|acl| copying::acl_order(&acl, is_deleted)))
+}
+
 /// A standby beside the export of its primary.
 pub struct Comparison<'a> {
     pub image: &'a Image,
@@ -32,7 +39,7 @@ pub struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Additions precede deletions, so that a replaced ACL leaves no gap.
+    /// In the order in which they are stored.
     pub fn changes(&self) -> Vec<ObjectChange> {
         let notes = notes::all(self.image);
         let is_shared = |key: &Key| {
@@ -56,6 +63,7 @@ impl Comparison<'_> {
                 });
             }
         }
+        changes.sort_by_cached_key(order);
         changes
     }
 
@@ -65,33 +73,29 @@ impl Comparison<'_> {
     }
 
     fn change(&self, key: &Key, wanted: &Fields, present: &Fields) -> Option<ObjectChange> {
-        let differs = |name: &&String| match key.kind {
-            Kind::Topic => self.topic_differs(name, wanted, present),
-            _ => wanted.get(*name) != present.get(*name),
+        let is_topic = key.kind == Kind::Topic;
+        // Two brokers can import at once, so the change that replaces a topic must also be able to create it.
+        let is_replaced = is_topic && wanted.get(TOPIC_ID) != present.get(TOPIC_ID);
+        let mut names: Vec<&str> = match is_replaced {
+            true => wanted.keys().chain(present.keys()).map(String::as_str).collect(),
+            false => copying::changes(present, wanted, |_| true).map(|(name, _)| name.as_str()).collect(),
         };
-        let mut names: Vec<&str> =
-            wanted.keys().chain(present.keys()).filter(differs).map(String::as_str).collect();
+        let number = |fields: &Fields| fields.get(PARTITIONS).and_then(|text| text.parse::<i32>().ok());
+        names.retain(|name| match *name {
+            _ if !is_topic => true,
+            TOPIC_ID => true,
+            PARTITIONS => number(wanted) > number(present),
+            REPLICAS => false,
+            _ => (is_replaced || self.mirror.syncs_configs) && self.has_service_for(name),
+        });
         if names.is_empty() {
             return None;
         }
-        if key.kind == Kind::Topic {
+        if is_topic {
             names.extend([TOPIC_ID, PARTITIONS, REPLICAS]);
         }
         let fields = names.into_iter().map(|name| (name.to_owned(), wanted.get(name).cloned())).collect();
         Some(ObjectChange { key: key.clone(), fields })
-    }
-
-    fn topic_differs(&self, name: &str, wanted: &Fields, present: &Fields) -> bool {
-        let number = |fields: &Fields| fields.get(name).and_then(|text| text.parse::<i32>().ok());
-        let differs = wanted.get(name) != present.get(name);
-        // Two brokers can import at once, so the change that replaces a topic must also be able to create it.
-        let is_new = wanted.get(TOPIC_ID) != present.get(TOPIC_ID);
-        match name {
-            TOPIC_ID => differs,
-            PARTITIONS => number(wanted) > number(present),
-            REPLICAS => false,
-            _ => (is_new || differs && self.mirror.syncs_configs) && self.has_service_for(name),
-        }
     }
 
     fn has_service_for(&self, config: &str) -> bool {
