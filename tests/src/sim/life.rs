@@ -7,12 +7,14 @@
 //! | `administrator` | the operations on a topic |
 //! | `declarer` | the claim of `weir apply` on a topic |
 //! | `audit` | reads every replica, and compares it with the model |
+//! | `journal` | a topic that does not change, with consumers, a group, retries and pipelines |
 //! | `copies` | how a topic continues in a mirror, a promoted standby or a restored topic |
 
 mod administrator;
 mod audit;
 mod copies;
 mod declarer;
+pub mod journal;
 mod model;
 mod writers;
 
@@ -33,11 +35,13 @@ use crate::random::Random;
 
 const TABLE: &str = "life-table";
 const EVENTS: &str = "life-events";
+pub const JOURNAL: &str = "life-journal";
+/// The topics that change.
 pub const TOPICS: [&str; 2] = [TABLE, EVENTS];
 pub(super) const PARTITIONS_MAX: i32 = 4;
 
 /// What one seed does with the topics.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Mix {
     /// An operation is listed more often if it is more likely.
     operations: Vec<Operation>,
@@ -46,7 +50,7 @@ pub struct Mix {
     pub(crate) is_tiered: bool,
     /// `delete.retention.ms`
     pub tombstone_ms: &'static str,
-    /// The table has a backup in the bucket.
+    /// The table has a backup in the bucket. So has a journal that is not tiered, which is compacted for that.
     pub(crate) has_backup: bool,
     /// It needs brokers that serve the calls of services.
     pub(crate) has_claims: bool,

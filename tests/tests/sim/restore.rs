@@ -2,7 +2,8 @@
 //!
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG=info` shows its faults. `WEIR_SIM_SEEDS` sets the number of seeds.
 
-use tests::sim::chaos::restores::{RESTORED, TORN, run, run_transactions};
+use tests::sim::chaos::restores::{RESTORED, run, run_journal};
+use tests::sim::life::journal::TORN;
 use tests::sim::seeds;
 
 const SEEDS: u64 = 12;
@@ -16,7 +17,7 @@ fn sim_a_restored_point_has_whole_transactions_with_their_offsets() {
 #[test]
 fn sim_finds_markers_without_the_time_of_the_decision() {
     seeds::find(
-        run_transactions,
+        run_journal,
         0,
         SEEDS,
         broker::Broken { omits_decision_times: true, ..Default::default() },

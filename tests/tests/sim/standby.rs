@@ -1,11 +1,12 @@
 //! A pair of clusters that are 100 ms apart, under load. A fault follows one step of each command.
 //!
-//! The topics of `tests::sim::life` check the records. `workload` adds what their model lacks: groups, positions of
-//! consumers, and retries at the other cluster. `migration` runs a mirror instead of a pair.
+//! The topics of `tests::sim::life` check the records, and its journal also checks groups, positions of consumers, and
+//! retries at the other cluster. `migration` runs a mirror instead of a pair.
 //!
 //! The seeds enumerate the combinations of steps and faults. The default seeds cover every step, and the 24 seeds of
 //! `make standby` every combination.
 
+mod compacted;
 mod faults;
 mod ledger;
 mod life;
@@ -15,10 +16,10 @@ mod operator;
 mod requests;
 mod sites;
 mod wide_topic;
-mod workload;
 
 use controller::decide;
 use tests::sim::chaos::Outcome;
+use tests::sim::life::journal;
 use tests::sim::{Broken, seeds};
 
 use faults::Disaster;
@@ -28,7 +29,7 @@ use sites::{SECOND, Sites};
 const SWITCHOVERS_PER_SEED: u64 = 3;
 /// Each disaster occurs with and without the cut to whole transactions.
 const DISASTER_VARIANTS: u64 = 2 * Disaster::ALL.len() as u64;
-const PROGRESS: [&str; 3] = [ledger::ACKNOWLEDGED, ledger::COMMITTED, ledger::OFFSET_COMMITTED];
+const PROGRESS: [&str; 3] = [journal::ACKNOWLEDGED, journal::COMMITTED, journal::OFFSET_COMMITTED];
 
 fn switch_over(sites: Sites, seed: u64) -> Outcome {
     for round in 0..SWITCHOVERS_PER_SEED {
@@ -54,7 +55,7 @@ fn disaster_with_life(seed: u64, broken: Broken) -> Outcome {
 fn recover(sites: Sites, seed: u64) -> Outcome {
     let variant = (seed + seed / Command::Failover.steps()) % DISASTER_VARIANTS;
     let disaster = Disaster::ALL[variant as usize / 2];
-    sites.workload.ledger().cuts = variant % 2 == 1;
+    sites.ledger().cuts = variant % 2 == 1;
     if sites.below(3) == 0 {
         sites.execute(Command::Switchover, None);
         sites.await_progress();
@@ -65,7 +66,7 @@ fn recover(sites: Sites, seed: u64) -> Outcome {
     sites.execute(Command::Rejoin, Some(seed));
     sites.await_progress();
     sites.check_saved_life();
-    sites.check_consumers();
+    sites.check_readers();
     sites.execute(Command::Switchover, None);
     sites.await_progress();
     sites.finish()
@@ -78,17 +79,8 @@ fn sim_switchovers_lose_and_repeat_nothing() {
 
 #[test]
 fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
-    let progress = [&PROGRESS[..], &[ledger::SAVED, life::SAVED]].concat();
+    let progress = [&PROGRESS[..], &[life::SAVED_OF_JOURNAL, life::SAVED]].concat();
     seeds::check(disaster_with_life, Command::Failover.steps(), &progress, 5);
-}
-
-/// With the first seed, the new primary compacts a transaction that the fail-over has aborted. With the second, followers
-/// outside the ISR have compacted records that the rejoin removes.
-#[test]
-fn a_rejoin_keeps_the_records_of_compacted_topics() {
-    for seed in [3013, 5018] {
-        assert_eq!(seeds::outcome(disaster_with_life, seed, Broken::default()).broken, [""; 0], "{seed}");
-    }
 }
 
 #[test]
@@ -98,13 +90,13 @@ fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
         sites.options.skips_catching_up = true;
         switch_over(sites, seed)
     };
-    seeds::find_with(hasty, 0, 4, Broken::default(), ledger::LOST_OFFSET);
+    seeds::find_with(hasty, 0, 4, Broken::default(), journal::LOST_OFFSET);
 }
 
 #[test]
 fn sim_finds_a_rejoin_that_saves_nothing() {
     let broken = broker::Broken { rejoins_without_saving: true, ..Default::default() };
-    seeds::find(disaster, 0, DISASTER_VARIANTS, broken, ledger::LOST_RECORD);
+    seeds::find(disaster, 0, DISASTER_VARIANTS, broken, "lost or changed");
     seeds::find(disaster_with_life, 0, DISASTER_VARIANTS, broken, "lost and not saved");
 }
 
@@ -116,7 +108,7 @@ fn sim_finds_a_promotion_that_keeps_the_leader_epochs() {
         0,
         DISASTER_VARIANTS,
         Broken { controller, ..Default::default() },
-        ledger::SKIPPED,
+        journal::SKIPPED,
     );
 }
 

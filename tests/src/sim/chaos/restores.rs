@@ -1,45 +1,37 @@
-//! Runs one seed with the transactional clients of `transactions.rs` on a topic that is in the bucket, and restores it
-//! to several points in time.
+//! Runs one seed with the topics of `life` in the bucket, and restores them to points in time.
 //!
 //! After each round of faults, the run finds the latest point, as if the cluster had been lost then. At the end it adds
-//! random earlier points and a final one. It restores each as a new topic, and reads that through the brokers. The clocks
-//! of the brokers differ by up to 380 ms.
+//! random earlier points and a final one. It restores the journal at each as a new topic, and reads that through the
+//! brokers. The clocks of the brokers differ by up to 380 ms.
 //!
-//! The topics of `life` change meanwhile. The final point of each is compared with its model.
+//! The other topics change meanwhile. The final point of every topic is compared with its model.
 //!
-//! `aimed::layout` selects the cluster. For the seeds with `/ 2 % 2`, the topic is compacted instead of tiered.
+//! `aimed::layout` selects the cluster. For the seeds with `/ 2 % 2`, the journal is compacted instead of tiered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bucket::sim::Faults;
 use futures_util::future::join_all;
 use host::Task;
-use protocol::Uuid;
 use tiered::backup::has_backup;
 use tiered::restore::{Point, PointQuery, Selection, Source, TopicDir, find_point};
 
 use super::transactions::STATE_TOPIC;
 use super::{Chaos, GROUP_TOPIC, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
-use crate::group_sim::member::Protocol;
-use crate::group_sim::{PARTITIONS, TOPIC};
-use crate::history::transactions::{Event, FinalState};
 use crate::random::Random;
 use crate::sim::connections::Endpoints;
 use crate::sim::findings::Findings;
 use crate::sim::invariants::tiered_logs;
-use crate::sim::life::{self, Mix};
+use crate::sim::life::journal::{Journal, PARTITIONS, PIPELINES};
+use crate::sim::life::{self, JOURNAL, Mix};
 use crate::sim::tiered::ENABLED;
-use crate::sim::tiered::requests::{self, OF_TOPIC};
-use crate::sim::transactions::consumer::final_state;
-use crate::sim::transactions::workload::{GROUPS, Workload};
+use crate::sim::tiered::requests;
 use crate::sim::{Broken, Cluster, Layout};
 
 pub const RESTORED: &str = "a point in time was restored";
 const UNDONE: &str = "a restore aborted a transaction that was committed later";
 const REFUSED: &str = "the bucket lacked a requested point";
-/// The beginning of the findings about transactions that are not whole.
-pub const TORN: &str = "a transaction is torn";
 
 const SETTINGS: &[(&str, &str)] = &[
     ENABLED,
@@ -49,8 +41,9 @@ const SETTINGS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "2"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "300"),
     ("offsets.topic.num.partitions", "1"),
-    ("group.min.session.timeout.ms", "1000"),
 ];
+/// The topics whose replicas move, with their numbers of partitions.
+const MOVED: [(&str, i32); 3] = [(JOURNAL, PARTITIONS), (STATE_TOPIC, 2), (GROUP_TOPIC, 1)];
 const ROUNDS: u32 = 4;
 const RANDOM_POINTS: u32 = 8;
 
@@ -60,8 +53,8 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
     run_with(seed, broken, Some(mix))
 }
 
-/// Leaves out the topics of `life`.
-pub fn run_transactions(seed: u64, broken: Broken) -> Outcome {
+/// Leaves out the topics that change.
+pub fn run_journal(seed: u64, broken: Broken) -> Outcome {
     run_with(seed, broken, None)
 }
 
@@ -70,22 +63,23 @@ fn run_with(seed: u64, broken: Broken, mix: Option<Mix>) -> Outcome {
     let mut chaos = Chaos::with_aimed_faults(Cluster::start(seed, layout, broken));
     let skews_ms: Vec<i64> = chaos.cluster.brokers.iter().map(|_| chaos.below(380) as i64 - 190).collect();
     chaos.skew_clocks(&skews_ms);
-    let (endpoints, topic_id) = (Endpoints::of(&chaos.cluster), chaos.create_topic(TOPIC, PARTITIONS));
-    let (node, configs) = (chaos.client.any(), chaos.topic_configs());
-    let configure = async move { requests::configure(&node, (OF_TOPIC, TOPIC), &configs).await };
-    assert_eq!(chaos.cluster.world.block_on(LIMIT, configure), Ok(Ok(())));
+    let endpoints = Endpoints::of(&chaos.cluster);
+    let mut in_bucket = Mix::default();
+    (in_bucket.is_tiered, in_bucket.has_backup) = (!chaos.cluster.layout.compacts, true);
+    let journal = Journal::new(&in_bucket, endpoints.clone(), &chaos.client);
+    chaos.cluster.world.block_on(LIMIT, journal.clone().create()).expect("a healthy cluster creates topics");
     chaos.let_pass(3 * SECOND);
-    chaos.move_replicas(&[(TOPIC, PARTITIONS), (STATE_TOPIC, 2), (GROUP_TOPIC, 1)]);
+    chaos.move_replicas(&MOVED);
     let topic_of = |mix, name| life::Topic::new(name, mix, endpoints.clone(), &chaos.client);
     chaos.topics = mix.iter().flat_map(|mix| life::TOPICS.map(|name| topic_of(mix, name))).collect();
-    let writers: Vec<_> = chaos.topics.iter().flat_map(life::Topic::start).collect();
-    let workload = Workload::start(endpoints, topic_id, Protocol::Classic, false);
+    let writers = chaos.topics.iter().flat_map(life::Topic::start).chain(journal.start_writers()).collect();
+    let readers = journal.start_readers();
     chaos.let_pass(4 * SECOND);
     let (begun_ms, mut points) = (chaos.now_ms(), Vec::new());
     let healthy = Faults { reset_after: Some(2 * SECOND), ..Faults::default() };
     for _ in 0..ROUNDS {
         chaos.disturb_store(&healthy);
-        chaos.aim(&workload);
+        chaos.aim(&endpoints);
         chaos.let_pass(chaos.millis(2500));
         chaos.fault();
         // This undoes a fault of the clocks before any time has passed.
@@ -98,17 +92,10 @@ fn run_with(seed: u64, broken: Broken, mix: Option<Mix>) -> Outcome {
         while chaos.bring_back() {}
         chaos.let_pass(chaos.millis(3000));
     }
-    chaos.check_points((&workload, writers), (begun_ms, points))
+    chaos.check_points((&journal, writers, readers), (begun_ms, points))
 }
 
 impl Chaos {
-    fn topic_configs(&self) -> Vec<(&'static str, &'static str)> {
-        match self.cluster.layout.compacts {
-            true => vec![("cleanup.policy", "compact"), ("weir.remote.backup.enable", "true")],
-            false => vec![("remote.storage.enable", "true"), ("local.retention.ms", "2000")],
-        }
-    }
-
     fn skew_clocks(&mut self, skews_ms: &[i64]) {
         self.set_clocks_right();
         for ((_, machine), skew_ms) in self.cluster.brokers.iter().zip(skews_ms) {
@@ -132,16 +119,17 @@ impl Chaos {
 
     fn check_points(
         &mut self,
-        (workload, writers): (&Arc<Workload>, Vec<Task<()>>),
+        (journal, writers, readers): (&Journal, Vec<Task<()>>, Vec<Task<()>>),
         (begun_ms, mut points): (i64, Vec<Point>),
     ) -> Outcome {
         let mut findings = Findings { broken: self.recover(), ..Findings::default() };
         findings.happened.extend([RESTORED, UNDONE, REFUSED].map(|what| (what, 0)));
         // A delayed write can replace a broker's progress with an earlier one, until the broker writes it again.
         self.cluster.store.apply_pending_writes();
-        workload.stop();
         let ended = self.cluster.world.block_on(LIMIT, join_all(writers)).expect("the writers end");
         assert!(ended.iter().all(Result::is_ok), "no writer panics");
+        findings.broken.extend(self.check_with_whole_disks(|| journal.clone().check_readers()).err());
+        readers.iter().for_each(Task::abort);
         self.let_pass(2 * SECOND);
         findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
         let ended_ms = self.now_ms();
@@ -162,9 +150,12 @@ impl Chaos {
         }
         points.extend(self.find_point(i64::MAX));
         if findings.broken.is_empty() {
-            let broken = self.compare(workload, points, &mut findings.happened);
-            findings.broken.extend(broken.and_then(|()| self.restore_life(&mut findings.happened)).err());
+            let broken = self.compare(journal, points, &mut findings.happened);
+            findings
+                .broken
+                .extend(broken.and_then(|()| self.restore_life(journal, &mut findings.happened)).err());
         }
+        findings.broken.extend(journal.take_faults());
         // The followers of a restored tiered partition are in sync before they have its end, which the bucket has.
         let is_tiered = !self.cluster.layout.compacts;
         let is_of_tiered =
@@ -175,40 +166,42 @@ impl Chaos {
         self.outcome(findings)
     }
 
-    /// The last point must have everything.
     fn compare(
         &mut self,
-        workload: &Workload,
+        journal: &Journal,
         points: Vec<Point>,
         happened: &mut BTreeMap<&'static str, usize>,
     ) -> Result<(), String> {
-        let truth = self.read(workload, TOPIC, &GROUPS)?;
-        let mut restored = FinalState::default();
+        self.check_with_whole_disks(|| journal.clone().check_transactions(false))?;
+        let mut restored = Vec::new();
         for (number, point) in points.into_iter().enumerate() {
-            let (name, time_ms) = (&*format!("restored-{number}").leak(), point.time_ms);
-            tracing::info!("restoring the point at {time_ms} as {name}");
-            let offsets = offsets_of(&point, workload.topic_id);
-            let undone = self.restore(point, TOPIC, name)?;
-            restored = FinalState { offsets, ..self.read(workload, name, &[])? };
-            check(&workload.notes().events, &truth, &restored)
-                .map_err(|why| format!("{why}, at {time_ms} in {name}"))?;
+            let name = &*format!("restored-{number}").leak();
+            tracing::info!("restoring the point at {} as {name}", point.time_ms);
+            restored.push((name, offsets_of(&point)));
+            *happened.entry(UNDONE).or_default() += self.restore(point, JOURNAL, name)?;
             *happened.entry(RESTORED).or_default() += 1;
-            *happened.entry(UNDONE).or_default() += undone;
         }
-        for (partition, log) in &truth.logs {
-            let found = restored.logs.get(partition);
-            if found != Some(log) {
-                let missing: Vec<_> =
-                    log.iter().filter(|one| !found.into_iter().flatten().any(|it| it == *one)).collect();
-                return Err(format!("the latest point lacks records of partition {partition}: {missing:?}"));
-            }
-        }
-        Ok(())
+        self.check_with_whole_disks(|| journal.clone().check_points(restored.clone()))
+    }
+
+    fn check_with_whole_disks<F>(&mut self, check: impl Fn() -> F) -> Result<(), String>
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        let faults = self.with_whole_disks(|chaos| {
+            let checked = chaos.cluster.world.block_on(LIMIT, check());
+            Vec::from_iter(checked.unwrap_or_else(|stuck| Err(stuck.to_string())).err())
+        });
+        faults.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// The latest point must have all that the model of each topic demands.
-    fn restore_life(&mut self, happened: &mut BTreeMap<&'static str, usize>) -> Result<(), String> {
-        for topic in self.topics.clone() {
+    fn restore_life(
+        &mut self,
+        journal: &Journal,
+        happened: &mut BTreeMap<&'static str, usize>,
+    ) -> Result<(), String> {
+        for topic in self.topics.clone().into_iter().chain([journal.topic.clone()]) {
             let name = &*format!("restored-{}", topic.name).leak();
             let point = self.find_point(i64::MAX).ok_or("the bucket has no point")?;
             self.restore(point, topic.name, name)?;
@@ -219,22 +212,6 @@ impl Chaos {
             self.cluster.world.block_on(LIMIT, audit).map_err(|stuck| stuck.to_string())??;
         }
         Ok(())
-    }
-
-    fn read(
-        &mut self,
-        workload: &Workload,
-        topic: &'static str,
-        groups: &'static [&'static str],
-    ) -> Result<FinalState, String> {
-        let state = std::cell::RefCell::new(None);
-        let errors = self.with_whole_disks(|chaos| {
-            let reading = final_state(workload.endpoints.clone(), topic, PARTITIONS, groups);
-            let read =
-                chaos.cluster.world.block_on(LIMIT, reading).unwrap_or_else(|stuck| Err(stuck.to_string()));
-            read.map(|read| state.replace(Some(read))).err().into_iter().collect()
-        });
-        state.into_inner().ok_or_else(|| format!("{topic} is unreadable: {errors:?}"))
     }
 
     /// Does what `weir cluster restore` does for one topic. Returns the number of transactions that it has undone.
@@ -291,49 +268,9 @@ impl Chaos {
     }
 }
 
-fn offsets_of(point: &Point, topic_id: Uuid) -> BTreeMap<(String, i32), Option<i64>> {
-    let mut offsets = BTreeMap::new();
-    for (id, group) in point.groups.iter().filter(|(id, _)| GROUPS.contains(&id.as_str())) {
-        for (partition, (offset, _)) in group.offsets.get(&topic_id.to_string()).into_iter().flatten() {
-            offsets.insert((id.clone(), *partition), Some(*offset));
-        }
-    }
-    offsets
-}
-
-/// The restored topic must have whole committed transactions, and the groups exactly their offsets.
-fn check(events: &[Event], truth: &FinalState, restored: &FinalState) -> Result<(), String> {
-    let records = |state: &FinalState| -> BTreeSet<(i32, i64, String)> {
-        let logs = state.logs.iter();
-        logs.flat_map(|(partition, log)| {
-            log.iter().map(|(offset, value)| (*partition, *offset, value.clone()))
-        })
-        .collect()
-    };
-    let transaction_of = |value: &str| value.split('.').next().unwrap_or_default().to_owned();
-    let (all, found) = (records(truth), records(restored));
-    if let Some(record) = found.difference(&all).next() {
-        return Err(format!("a restore has {record:?}, which was not committed"));
-    }
-    let counted: BTreeSet<String> = found.iter().map(|(.., value)| transaction_of(value)).collect();
-    if let Some(record) = all.difference(&found).find(|(.., value)| counted.contains(&transaction_of(value)))
-    {
-        return Err(format!("{TORN}: it lacks {record:?}"));
-    }
-    let mut expected = BTreeMap::new();
-    for event in events {
-        if let Event::Consumed { transaction, group, record } = event
-            && counted.contains(transaction)
-        {
-            let offset = expected.entry((group.clone(), record.partition)).or_insert(None);
-            *offset = Some(record.offset + 1).max(*offset);
-        }
-    }
-    if restored.offsets != expected {
-        return Err(format!("{TORN}: the offsets are {:?} instead of {expected:?}", restored.offsets));
-    }
-    match expected.iter().find(|((_, partition), offset)| **offset > Some(restored.ends[partition].1)) {
-        Some(late) => Err(format!("a restore lacks the input of a transaction: {late:?}")),
-        None => Ok(()),
-    }
+/// The offsets of the pipelines.
+fn offsets_of(point: &Point) -> BTreeMap<String, i64> {
+    let offset =
+        |name: &str| Some((name.to_owned(), point.groups.get(name)?.offsets.values().next()?.get(&0)?.0));
+    PIPELINES.into_iter().filter_map(offset).collect()
 }

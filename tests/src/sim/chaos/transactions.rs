@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::zones::VIA;
-use protocol::ApiKey;
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::{ApiKey, Str};
 
 use super::{Chaos, GROUP_TOPIC, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
 use crate::group_sim::member::Protocol;
@@ -110,7 +110,12 @@ impl Chaos {
         for round in 0..ROUNDS {
             match round % 4 {
                 0 => self.lose_decision(workload),
-                _ => self.aim(workload),
+                _ => {
+                    // The producer may die too.
+                    if let Some(id) = self.aim(&workload.endpoints).filter(|_| self.below(2) == 0) {
+                        workload.restart(&id);
+                    }
+                }
             }
             self.finish_round();
         }
@@ -136,24 +141,22 @@ impl Chaos {
         self.outcome(Findings { broken, happened })
     }
 
-    /// Waits for a request, and strikes its receiver or the transaction's coordinator. The producer may die too.
-    pub(super) fn aim(&mut self, workload: &Workload) {
+    /// Waits for a request, and strikes its receiver or the transaction's coordinator. Returns the transactional id.
+    pub(super) fn aim(&mut self, endpoints: &Endpoints) -> Option<Str> {
         // EndTxn causes the most steps, so it gets more than half of the faults.
         let key = STEPS.get(self.below(2 * STEPS.len() as u64) as usize).copied().unwrap_or(ApiKey::EndTxn);
-        let Some(step) = self.next_step(workload, key) else { return };
+        let step = self.next_step(endpoints, key)?;
         self.cluster.world.run_for(Duration::from_micros(self.below(250 << self.below(6))));
         let coordinator =
             self.coordinators(&step.transactional_id).first().copied().filter(|_| self.below(2) == 0);
         tracing::info!("aiming at {step:?}");
         self.strike(coordinator.unwrap_or(step.broker));
-        if self.below(2) == 0 {
-            workload.restart(&step.transactional_id);
-        }
+        Some(step.transactional_id)
     }
 
-    fn next_step(&mut self, workload: &Workload, key: ApiKey) -> Option<Step> {
+    fn next_step(&mut self, endpoints: &Endpoints, key: ApiKey) -> Option<Step> {
         for _ in 0..20 {
-            let (mut steps, host) = (workload.endpoints.steps.subscribe(), self.cluster.world.host());
+            let (mut steps, host) = (endpoints.steps.subscribe(), self.cluster.world.host());
             let next = async move {
                 loop {
                     if let Some(step) = steps.recv().await.ok().filter(|step| step.key == key) {
@@ -182,7 +185,7 @@ impl Chaos {
 
     /// A coordinator dies with a decision that its successor lacks. The producer dies too, so it cannot repeat it.
     fn lose_decision(&mut self, workload: &Workload) {
-        let Some(step) = self.next_step(workload, ApiKey::EndTxn) else { return };
+        let Some(step) = self.next_step(&workload.endpoints, ApiKey::EndTxn) else { return };
         let [coordinator, successor, ..] = self.coordinators(&step.transactional_id)[..] else { return };
         self.cluster.world.partition(self.cluster.machine(coordinator), self.cluster.machine(successor));
         self.let_pass(self.millis(100));

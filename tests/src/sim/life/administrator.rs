@@ -104,8 +104,8 @@ impl Topic {
     /// Retries until a topic exists that is not one of the `deleted` ones.
     pub(super) async fn create(&self, deleted: &[Uuid]) {
         let mut configs = CONFIGS.to_vec();
-        configs.push(("delete.retention.ms", self.mix.tombstone_ms));
-        if self.name == TABLE {
+        configs.extend(Some(("delete.retention.ms", self.mix.tombstone_ms)).filter(|(_, ms)| !ms.is_empty()));
+        if self.name == TABLE || self.mix.has_backup && !self.mix.is_tiered {
             self.model.lock().may_be_compacted = true;
             configs.push(("cleanup.policy", "compact"));
             configs.extend(self.mix.has_backup.then_some(("weir.remote.backup.enable", "true")));

@@ -70,7 +70,7 @@ impl Topic {
     }
 
     /// None after a failure, and Some(None) if the topic does not exist.
-    async fn read_leaders(&self) -> Option<Option<(Uuid, Vec<Contents>)>> {
+    pub(super) async fn read_leaders(&self) -> Option<Option<(Uuid, Vec<Contents>)>> {
         let topic = self.client().topic(self.name).await?;
         if topic.error_code == protocol::ErrorCode::UnknownTopicOrPartition.code() {
             return Some(None);

@@ -76,7 +76,7 @@ impl Topic {
         format!("{}.{}", period % 1000, self.client().below(4))
     }
 
-    fn unique_value(&self) -> String {
+    pub(super) fn unique_value(&self) -> String {
         format!("{:x}", self.client().below(u64::MAX))
     }
 

@@ -7,8 +7,7 @@ use metadata::pair::Phase;
 use protocol::ErrorCode;
 
 use super::ledger::TWO_WRITERS;
-use super::sites::{SECOND, Sites};
-use super::workload::PROBES;
+use super::sites::{PROBES, SECOND, Sites};
 
 /// How long a running primary may need to learn of a promotion after the link has returned.
 const DEPOSED_WITHIN: Duration = Duration::from_secs(20);
@@ -73,7 +72,7 @@ impl Sites {
                 self.cut_link();
                 // Some cuts outlast the time after which a primary gives up a switchover.
                 self.pass(if self.below(4) == 0 { 30 * SECOND + duration } else { duration });
-                if self.workload.ledger().lost.is_none() {
+                if self.ledger().lost.is_none() {
                     self.world().heal_all();
                 }
             }
@@ -114,7 +113,7 @@ impl Sites {
 
     pub(super) fn give_up_primary(&self, disaster: Disaster) {
         let cluster = &self.clusters[self.primary()];
-        self.workload.ledger().lose_primary();
+        self.ledger().lose_primary();
         if disaster == Disaster::PowerLoss {
             cluster.machines().for_each(|(id, _)| cluster.crash(*id, CrashKind::Power));
         }
@@ -122,7 +121,7 @@ impl Sites {
 
     /// Restores the link. An old primary that starts must accept no write, and one that runs must stop accepting them.
     pub(super) fn recover_old_primary(&self, disaster: Disaster) {
-        let old = self.workload.ledger().lost.unwrap();
+        let old = self.ledger().lost.unwrap();
         let cluster = &self.clusters[old];
         self.world().heal_all();
         let mut tolerated_until = self.world().now();
@@ -130,17 +129,17 @@ impl Sites {
             Disaster::PowerLoss => cluster.machines().for_each(|(id, _)| cluster.restart(*id)),
             Disaster::Isolation => tolerated_until += DEPOSED_WITHIN,
         }
-        let client = self.workload.connect(old).client;
+        let client = self.connect(old).client;
         self.until("the old primary is deposed", || {
             let client = client.clone();
             let response = self.run(async move { client.produce(PROBES, 0, "probe").await });
             let is_accepted = matches!(response, Some((ErrorCode::None, _)));
             if is_accepted && self.world().now() > tolerated_until {
-                self.workload.ledger().findings.report(TWO_WRITERS, format_args!("after {disaster:?}"));
+                self.ledger().findings.report(TWO_WRITERS, format_args!("after {disaster:?}"));
             }
             self.pass(SECOND / 20);
             response.is_some() && !is_accepted && self.states()[old].phase == Phase::Deposed
         });
-        self.workload.ledger().lost = None;
+        self.ledger().lost = None;
     }
 }

@@ -5,13 +5,12 @@ use admin::wait_limit::WaitLimit;
 use metadata::ResourceType;
 use tests::sim::chaos::Outcome;
 use tests::sim::connections::Endpoints;
-use tests::sim::life::TOPICS;
+use tests::sim::life::{JOURNAL, TOPICS};
 use tests::sim::tiered::requests;
 use tests::sim::{Broken, seeds};
 
 use super::faults::FAULTS;
 use super::ledger::STUCK;
-use super::life::Life;
 use super::sites::{SECOND, Sites};
 
 const MIRROR: &str = "old";
@@ -24,7 +23,7 @@ const ATTEMPTS_MAX: usize = 6;
 impl Sites {
     /// With `restart`, it also follows a topic that is created again, or whose records expire before their copy.
     fn create_mirror(&self) {
-        let (node, source) = (self.workload.connect(1).client.any(), self.bootstrap(0).join(","));
+        let (node, source) = (self.connect(1).client.any(), self.bootstrap(0).join(","));
         self.run(async move {
             let configs = [
                 ("bootstrap.servers", source.as_str()),
@@ -59,12 +58,12 @@ impl Sites {
             };
             let limit = WaitLimit { timeout: Some(20 * SECOND) };
             match self.run(async move { Box::pin(cutover::run(&client, limit, options)).await }) {
-                Ok(_) => return self.workload.ledger().findings.count(CUT_OVER),
+                Ok(_) => return self.ledger().findings.count(CUT_OVER),
                 Err(error) => errors.push(error.to_string()),
             }
             self.pass(3 * SECOND);
         }
-        self.workload.ledger().findings.report(STUCK, format_args!("the cut-over: {errors:?}"));
+        self.ledger().findings.report(STUCK, format_args!("the cut-over: {errors:?}"));
     }
 
     /// Compares the copies with the models of their sources, and moves the clients to them.
@@ -77,24 +76,50 @@ impl Sites {
             copy.allow_deleted_records();
             self.life.topics.push(copy);
         }
+        if let Some(mut journal) = self.life.journal.take() {
+            let (topic, client) = (journal.topic.clone(), client.clone());
+            journal.topic = self.run(async move { topic.copy(JOURNAL, endpoints, &client).await });
+            self.life.journal = Some(journal);
+        }
         self.audit_life(0);
-        self.life = Life::start(std::mem::take(&mut self.life.topics), vec![client]);
+        let topics = std::mem::take(&mut self.life.topics);
+        self.life.start_topics(topics, vec![client]);
+        if let Some(journal) = self.life.journal.take() {
+            self.life.start_journal(journal, Vec::new());
+        }
     }
 }
 
 fn migration(seed: u64, broken: Broken) -> Outcome {
+    let mut sites = Sites::start_apart(seed, Sites::layout(), broken);
+    sites.start_journal(1);
+    migrate(sites)
+}
+
+/// Only the topics that change.
+fn migration_without_journal(seed: u64, broken: Broken) -> Outcome {
+    migrate(Sites::start_apart(seed, Sites::layout(), broken))
+}
+
+fn migrate(sites: Sites) -> Outcome {
     // A mirror promises nothing about tombstones that its source keeps for less than two seconds.
-    let sites = Sites::start_apart(seed, Sites::layout(), broken);
     let mut sites = sites.with_changed_life(|mix| mix.tombstone_ms = "2100");
     sites.create_mirror();
     sites.endure_faults(FAULTS_BEFORE);
     sites.stop_life();
+    sites.life.stop_readers();
     sites.cut_over();
     if !sites.has_failed() {
         sites.move_life();
         sites.endure_faults(FAULTS_AFTER);
+        if sites.life.journal.is_some() {
+            sites.await_progress();
+        }
         sites.stop_life();
         sites.audit_life(0);
+        if sites.life.journal.is_some() {
+            sites.check_journal();
+        }
     }
     sites.outcome()
 }
@@ -107,17 +132,17 @@ fn sim_a_migration_keeps_what_the_source_has_promised() {
 /// With this seed, a broker is down when the copies become outdated.
 #[test]
 fn a_follower_that_returns_has_no_deleted_keys_of_an_outdated_copy() {
-    assert_eq!(seeds::outcome(migration, 5011, Broken::default()).broken, [""; 0]);
+    assert_eq!(seeds::outcome(migration_without_journal, 5011, Broken::default()).broken, [""; 0]);
 }
 
 /// With this seed, the leader of a copy starts again at a later offset than the logs of its followers.
 #[test]
 fn followers_follow_a_copy_that_starts_again_within_their_logs() {
-    assert_eq!(seeds::outcome(migration, 10038, Broken::default()).broken, [""; 0]);
+    assert_eq!(seeds::outcome(migration_without_journal, 10038, Broken::default()).broken, [""; 0]);
 }
 
 /// With this seed, the source deletes and creates a topic just before the cut-over.
 #[test]
 fn a_cut_over_does_not_release_the_copy_of_a_topic_that_the_source_has_deleted() {
-    assert_eq!(seeds::outcome(migration, 8006, Broken::default()).broken, [""; 0]);
+    assert_eq!(seeds::outcome(migration_without_journal, 8006, Broken::default()).broken, [""; 0]);
 }

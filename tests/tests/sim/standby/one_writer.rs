@@ -5,10 +5,10 @@ use std::time::Duration;
 use host::sim::CrashKind;
 use metadata::pair::Phase;
 use tests::sim::chaos::Outcome;
+use tests::sim::life::journal::ACKNOWLEDGED;
 use tests::sim::{Broken, seeds};
 
 use super::faults::Victim;
-use super::ledger::ACKNOWLEDGED;
 use super::operator::Command;
 use super::sites::{SECOND, Sites};
 
@@ -47,7 +47,7 @@ fn rival_commands(seed: u64, broken: Broken) -> Outcome {
     let steps = Command::Switchover.steps();
     let switchover = sites.begin(Command::Switchover);
     sites.await_step(&switchover, steps - 1 - (seed + 1) % steps);
-    sites.workload.ledger().lose_primary();
+    sites.ledger().lose_primary();
     let failover = sites.begin_at(1, Command::Failover, true);
     sites.pass(Duration::from_millis(sites.below(300)));
     let rival = [Command::Failover, Command::Switchover, Command::Rejoin][(seed / steps % 3) as usize];
@@ -55,15 +55,15 @@ fn rival_commands(seed: u64, broken: Broken) -> Outcome {
     sites.until("the commands end", || {
         // A cluster that rejoins refers Kafka's clients. The simulated ones count as Weir's own, and would stay.
         if sites.states()[0].phase == Phase::Rejoining {
-            sites.workload.ledger().primary = 1;
+            sites.ledger().primary = 1;
         }
         attempts.iter().all(|it| it.has_ended())
     });
     sites.pass(3 * SECOND);
 
     let primary = sites.states().iter().position(|state| state.phase.is_primary());
-    sites.workload.ledger().primary = primary.expect("one command wins");
-    sites.workload.ledger().lost = None;
+    sites.ledger().primary = primary.expect("one command wins");
+    sites.ledger().lost = None;
     sites.execute(Command::Rejoin, None);
     sites.await_progress();
     sites.finish()

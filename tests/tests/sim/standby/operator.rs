@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use admin::mirrors::{pair, saved};
+use admin::mirrors::pair;
 use admin::wait_limit::WaitLimit;
 use host::Task;
 
@@ -56,7 +56,7 @@ impl Sites {
 
     pub(super) fn begin_at(&self, site: usize, command: Command, force: bool) -> Attempt {
         let client = self.admin(site);
-        let whole_transactions = self.workload.ledger().cuts;
+        let whole_transactions = self.ledger().cuts;
         let options = pair::Options { whole_transactions, force, ..self.options.clone() };
         let limit = WaitLimit { timeout: Some(30 * SECOND) };
         let result = Arc::new(OnceLock::new());
@@ -112,15 +112,11 @@ impl Sites {
                 None => return,
             }
             if errors.len() == attempts_max {
-                return self
-                    .workload
-                    .ledger()
-                    .findings
-                    .report(STUCK, format_args!("{command:?}: {errors:?}"));
+                return self.ledger().findings.report(STUCK, format_args!("{command:?}: {errors:?}"));
             }
             // A standby that restarts without its primary refuses the cut, and advises a fail-over without it.
             if errors.iter().any(|error| error.contains("does not know a time")) {
-                self.workload.ledger().cuts = false;
+                self.ledger().cuts = false;
             }
             self.pass(2 * SECOND * (errors.len() as u32 - 1));
             // A cluster that restarts after its promotion waits for the lost partner, and advises --force.
@@ -137,21 +133,7 @@ impl Sites {
             self.pass(3 * SECOND);
         }
         if command != Command::Rejoin {
-            self.workload.ledger().primary ^= 1;
+            self.ledger().primary ^= 1;
         }
-    }
-
-    /// The values of the saved records at the primary.
-    pub(super) fn saved_values(&self) -> BTreeSet<String> {
-        let client = self.admin(self.primary());
-        self.run(async move {
-            let mut reader = saved::Reader::new(&client).await.unwrap();
-            let mut values = BTreeSet::new();
-            while let Some((_, records)) = reader.next().await.unwrap() {
-                let bytes = records.into_iter().filter_map(|saved| saved.record.value);
-                values.extend(bytes.map(|value| String::from_utf8_lossy(&value).into_owned()));
-            }
-            values
-        })
     }
 }

@@ -1,5 +1,7 @@
 //! Single requests before and after a promotion: sequence gaps, saved records, referrals and members of groups.
 
+use std::collections::BTreeSet;
+
 use admin::groups::offsets;
 use admin::mirrors::drill::different_settings;
 use admin::mirrors::saved::{self, Status};
@@ -27,7 +29,7 @@ const UNCOPIED: &str = "uncopied";
 impl Sites {
     pub(super) fn start_quiet() -> Sites {
         let sites = Sites::start(1, Broken::default());
-        sites.workload.ledger().is_stopped = true;
+        sites.life.stop_writers();
         sites
     }
 
@@ -91,6 +93,20 @@ impl Sites {
         });
         let records = batches.iter().flat_map(|batch| batch.records(1 << 20).unwrap());
         records.map(|it| String::from_utf8_lossy(&it.unwrap().value.unwrap()).parse().unwrap()).collect()
+    }
+
+    /// The values of the saved records at the primary.
+    fn saved_values(&self) -> BTreeSet<String> {
+        let client = self.admin(self.primary());
+        self.run(async move {
+            let mut reader = saved::Reader::new(&client).await.unwrap();
+            let mut values = BTreeSet::new();
+            while let Some((_, records)) = reader.next().await.unwrap() {
+                let bytes = records.into_iter().filter_map(|saved| saved.record.value);
+                values.extend(bytes.map(|value| String::from_utf8_lossy(&value).into_owned()));
+            }
+            values
+        })
     }
 
     /// Sends a request as a client that is not Weir.

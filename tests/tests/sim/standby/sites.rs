@@ -1,5 +1,6 @@
 //! The two clusters of a run, and the checks that look inside them.
 
+use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,17 +10,20 @@ use host::sim::World;
 use metadata::pair::{Pair, Phase};
 use tests::history::transactions::FinalState;
 use tests::sim::chaos::Outcome;
-use tests::sim::connections::Endpoints;
+use tests::sim::connections::{Connections, Endpoints};
 use tests::sim::invariants::{equal_logs, in_sync};
+use tests::sim::life::JOURNAL;
+use tests::sim::life::journal::PARTITIONS;
 use tests::sim::transactions::consumer::final_state;
 use tests::sim::{Broken, Cluster, Layout};
 
-use super::ledger::{STUCK, TWO_WRITERS};
+use super::ledger::{Ledger, STUCK, TWO_WRITERS};
 use super::life::Life;
-use super::workload::{COUNTS, PARTITIONS, PROBES, RECORDS, Workload};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const LIMIT: Duration = Duration::from_secs(90);
+/// A former primary must refuse the records of this topic.
+pub(super) const PROBES: &str = "probes";
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const TICK: Duration = Duration::from_millis(5);
 const MIRROR: &str = "pair";
@@ -31,7 +35,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 pub(super) struct Sites {
     pub(super) clusters: [Cluster; 2],
-    pub(super) workload: Workload,
+    ledger: RefCell<Ledger>,
     pub(super) life: Life,
     pub(super) options: Options,
 }
@@ -52,7 +56,7 @@ impl Sites {
         let second = first.start_partner(ROUND_TRIP);
         let clusters = [first, second];
         let sites = Sites {
-            workload: Workload::new(clusters.each_ref().map(Endpoints::of)),
+            ledger: RefCell::default(),
             clusters,
             life: Life::default(),
             options: Options { name: MIRROR.to_owned(), executes: true, ..Options::default() },
@@ -62,19 +66,25 @@ impl Sites {
     }
 
     pub(super) fn start_with(seed: u64, layout: Layout, broken: Broken) -> Sites {
-        let sites = Sites::start_apart(seed, layout, broken);
-        for topic in [RECORDS, COUNTS, PROBES] {
-            sites.create_topic(topic, PARTITIONS);
-        }
+        let mut sites = Sites::start_apart(seed, layout, broken);
+        sites.create_topic(PROBES, 1);
         sites.create_pair();
-        sites.workload.start();
+        sites.start_journal(2);
         sites.await_progress();
         sites.pass(3 * SECOND);
         sites
     }
 
+    pub(super) fn ledger(&self) -> RefMut<'_, Ledger> {
+        self.ledger.borrow_mut()
+    }
+
+    pub(super) fn connect(&self, site: usize) -> Connections {
+        Endpoints::of(&self.clusters[site]).connect()
+    }
+
     pub(super) fn create_topic(&self, name: &'static str, partitions: i32) {
-        let client = self.workload.connect(self.primary()).client;
+        let client = self.connect(self.primary()).client;
         assert!(self.run(async move { client.create_topic(name, partitions, (3, 2), LIMIT).await }));
     }
 
@@ -117,7 +127,7 @@ impl Sites {
     }
 
     pub(super) fn primary(&self) -> usize {
-        self.workload.ledger().primary
+        self.ledger().primary
     }
 
     /// The committed state of each cluster.
@@ -129,13 +139,17 @@ impl Sites {
     fn tick(&self) {
         self.world().run_for(TICK);
         let states = self.states();
-        let mut ledger = self.workload.ledger();
+        let mut ledger = self.ledger();
         if ledger.lost.is_none() && states.iter().all(|state| state.phase.accepts_writes()) {
             ledger.findings.report(TWO_WRITERS, format_args!("{states:?}"));
         }
         // The clients of `life` count as Weir's own, which a standby does not refer.
         if let Some(site) = states.iter().position(|it| it.phase == Phase::Primary && ledger.lost.is_none()) {
             self.life.topics.iter().for_each(|topic| topic.switch_to(site));
+        }
+        if let Some(journal) = &self.life.journal {
+            journal.follow(ledger.primary, ledger.lost);
+            ledger.findings.broken.extend(journal.take_faults());
         }
         for (id, error) in self.clusters.iter().flat_map(Cluster::take_failed) {
             ledger.findings.report("a node failed", format_args!("{id}: {error}"));
@@ -147,7 +161,7 @@ impl Sites {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        !self.workload.ledger().findings.broken.is_empty()
+        !self.ledger().findings.broken.is_empty()
     }
 
     /// Waits for a condition, unless the run has already failed.
@@ -157,7 +171,7 @@ impl Sites {
             self.tick();
             if self.world().now() > deadline {
                 let states = self.states();
-                self.workload.ledger().findings.report(STUCK, format_args!("{what}: {states:?}"));
+                self.ledger().findings.report(STUCK, format_args!("{what}: {states:?}"));
             }
         }
     }
@@ -174,28 +188,28 @@ impl Sites {
     /// Waits until both clusters are healthy, and every client works at the primary.
     pub(super) fn await_progress(&self) {
         self.await_brokers();
-        self.workload.ledger().working.clear();
-        self.until("all clients work", || self.workload.works());
+        self.journal().forget_successes();
+        self.until("all clients work", || self.journal().works());
         self.pass(SECOND);
     }
 
-    fn read(&self, site: usize, topic: &'static str) -> FinalState {
-        self.run(final_state(Endpoints::of(&self.clusters[site]), topic, PARTITIONS, &[])).unwrap()
+    fn read_journal(&self, site: usize) -> FinalState {
+        self.run(final_state(Endpoints::of(&self.clusters[site]), JOURNAL, PARTITIONS, &[])).unwrap()
     }
 
     fn await_equal_clusters(&self) {
-        let is_equal = |topic| {
-            let [first, second] = [0, 1].map(|site| self.read(site, topic));
+        let is_equal = || {
+            let [first, second] = [0, 1].map(|site| self.read_journal(site));
             let is_stable = first.ends.values().all(|(last_stable, end)| last_stable == end);
             is_stable && first.ends == second.ends && first.logs == second.logs
         };
         self.until("the clusters are equal and have no open transaction", || {
             self.pass(SECOND);
-            self.states()[1 - self.primary()].phase == Phase::Standby && is_equal(RECORDS) && is_equal(COUNTS)
+            self.states()[1 - self.primary()].phase == Phase::Standby && is_equal()
         });
     }
 
-    /// Stops the clients, and compares their ledger with the clusters.
+    /// Stops the clients, and compares their model with the clusters.
     pub(super) fn finish(mut self) -> Outcome {
         // A run that was cut short would seem to have lost and skipped records.
         if !self.has_failed() {
@@ -207,7 +221,7 @@ impl Sites {
 
     pub(super) fn outcome(self) -> Outcome {
         self.count_life();
-        let findings = std::mem::take(&mut self.workload.ledger().findings);
+        let findings = std::mem::take(&mut self.ledger().findings);
         Outcome {
             trace: self.world().trace_hash(),
             broken: findings.broken,
@@ -216,28 +230,13 @@ impl Sites {
         }
     }
 
-    /// Checks that the consumers read all records that the primary has now.
-    pub(super) fn check_consumers(&self) {
-        let logs = self.read(self.primary(), RECORDS).logs;
-        self.until("the consumers catch up", || self.workload.ledger().has_read_ends(&logs));
-        if !self.has_failed() {
-            self.workload.ledger().check_consumers(&logs);
-        }
-    }
-
     fn compare(&self) {
-        self.workload.ledger().is_stopped = true;
         self.pass(2 * SECOND);
         self.await_equal_clusters();
+        self.check_journal();
         (0..2).for_each(|site| self.audit_life(site));
-        let records = self.read(self.primary(), RECORDS);
-        let counts = self.read(self.primary(), COUNTS);
-        let saved = self.saved_values();
         let differences: Vec<String> =
             self.clusters.iter().flat_map(|cluster| self.run(equal_logs::check(cluster))).collect();
-        let mut ledger = self.workload.ledger();
-        ledger.check_records(&records.logs, &saved);
-        ledger.check_transactions(&counts.logs, &saved);
-        ledger.findings.broken.extend(differences);
+        self.ledger().findings.broken.extend(differences);
     }
 }

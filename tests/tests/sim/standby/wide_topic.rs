@@ -72,7 +72,7 @@ async fn write_steadily(client: Client) {
 fn a_switchover_of_1000_partitions_rejects_writes_for_at_most_5_seconds() {
     let layout = Layout { has_default_times: true, flushes: false, ..Sites::layout() };
     let sites = Sites::start_with(1, layout, Broken::default());
-    let [old, new] = [0, 1].map(|site| sites.workload.connect(site).client);
+    let [old, new] = [0, 1].map(|site| sites.connect(site).client);
     sites.create_topic(TOPIC, PARTITIONS);
     sites.run(write_to_every_partition(old.clone()));
     sites.pass(10 * SECOND);

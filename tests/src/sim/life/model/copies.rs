@@ -3,6 +3,7 @@
 use protocol::Uuid;
 
 use super::{Contents, PartitionModel, Record, TopicModel};
+use crate::sim::life::Saved;
 
 impl TopicModel {
     /// The model of a copy of the present topic.
@@ -78,6 +79,21 @@ impl TopicModel {
             }
         }
         Ok(count)
+    }
+
+    /// Makes the acknowledged records doubtful that were saved, and returns their number.
+    pub(in crate::sim::life) fn excuse_saved(&mut self, saved: &Saved) -> usize {
+        let mut count = 0;
+        for ((id, index), partition) in &mut self.partitions {
+            let is_saved = |(offset, record): &mut (i64, Record)| {
+                saved.get(&(*id, *index, *offset)).is_some_and(|keys| keys.contains(&record.key))
+            };
+            for (_, record) in partition.acknowledged.extract_if(.., is_saved) {
+                partition.doubtful.push(record);
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Whether another transaction has requested to commit a value of this key. It may have got no response.
