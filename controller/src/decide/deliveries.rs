@@ -22,6 +22,8 @@ pub(super) fn alter(
     let has_formats_3 = context.image.features.has_weir_formats_3();
     let values = deliveries::decide_change(&resource.name, &present, changes, author, has_formats_3)
         .map_err(invalid)?;
+    deliveries::check_formats_4(&context.image.features, &present, &values)
+        .map_err(|why| invalid(why.to_string()))?;
     if present.is_empty() && !values.is_empty() {
         if !context.image.features.has_weir_formats_2() {
             return Err(invalid(
