@@ -138,7 +138,7 @@ pub fn fence(topic: &Str) -> Acl {
     }
 }
 
-/// Such ACLs are not copied, because producers must write to the copy.
+/// Whether it may be a fence. Brokers do not copy such ACLs, because producers must write to the copy.
 pub fn is_fence(acl: &Acl) -> bool {
     acl.resource_name != *WILDCARD && *acl == fence(&acl.resource_name)
 }

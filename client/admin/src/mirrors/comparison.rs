@@ -49,6 +49,12 @@ pub async fn of_copies(
             // The operator keeps the ACLs of this cluster.
             found.differences.iter_mut().filter(|it| it.kind == Kind::Acl).for_each(|it| it.risk = None);
         }
+        if found.differences.iter().any(|it| it.kind == Kind::Acl) {
+            let fenced = super::fence::find(client, source).await?.fenced;
+            let fences: BTreeSet<String> =
+                fenced.iter().map(|it| acls::in_short(&copying::fence(it))).collect();
+            found.differences.retain(|it| it.kind != Kind::Acl || !fences.contains(it.name.as_str()));
+        }
         // The commands report the lag in their own way.
         found.differences.retain(|it| it.kind != Kind::EndOffset);
         Ok::<_, AdminError>(found)
@@ -64,10 +70,12 @@ pub async fn of_copies(
 /// What to do about the failures of `of_copies`. A mirror would undo a change to the settings of a copy.
 pub fn remedy(found: &Comparison, mirror: Option<&Mirror>) -> &'static str {
     let has_setting = found.differences.iter().any(|it| it.kind == Kind::TopicSetting && it.risk.is_some());
+    let has_acl = found.differences.iter().any(|it| it.kind == Kind::Acl && it.risk.is_some());
     match mirror {
         Some(mirror) if has_setting && !mirror.has_defaults_of_source => {
             "change the defaults of the brokers here, set topic.defaults=source for the mirror, or add --accept-differences"
         }
+        _ if has_acl => "`weir mirror access` copies missing ACLs; correct this, or add --accept-differences",
         _ => "correct this, or add --accept-differences",
     }
 }
@@ -186,7 +194,7 @@ async fn add_access(client: &Client, found: &mut Description) {
 }
 
 pub fn acl_table<'a>(all: impl Iterator<Item = &'a Acl>) -> Table {
-    table(all.filter(|acl| !copying::is_fence(acl)).map(|acl| (acls::in_short(acl), "")))
+    table(all.map(|acl| (acls::in_short(acl), "")))
 }
 
 pub fn quota_table(all: &Quotas) -> Table {

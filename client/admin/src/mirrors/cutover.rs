@@ -78,6 +78,8 @@ struct Cutover<'a> {
     topics: BTreeSet<Str>,
     /// The state that the copied group offsets belong to. None if it is unknown.
     producers: Option<Producers>,
+    /// The topics that get a fence. Their operator has not denied writes at the source.
+    fenced: BTreeSet<Str>,
     /// Whether the mirror has no other copies.
     is_all: bool,
     notes: Vec<String>,
@@ -157,13 +159,28 @@ impl<'a> Cutover<'a> {
             }
         };
         let partitions = known.partitions(&options.name, &options.topics)?;
-        let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+        let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+        let fenced = match source.as_ref().filter(|_| options.deny_writes) {
+            Some((source, _)) => &topics - &fence::find(client, source).await?.by_operator,
+            None => BTreeSet::new(),
+        };
         if source.is_none() {
             notes =
                 loss::of_partitions(client, &known, &options.name, &partitions, loss::Uncopied::new()).await;
         }
         let is_all = known.partitions(&options.name, &[])? == partitions;
-        Ok(Cutover { client, is_all, options, deadline, source, partitions, topics, producers: None, notes })
+        Ok(Cutover {
+            client,
+            is_all,
+            options,
+            deadline,
+            source,
+            partitions,
+            topics,
+            producers: None,
+            fenced,
+            notes,
+        })
     }
 
     /// Fails if clients would lose something by the move. The cut-over waits for the groups later.
@@ -251,7 +268,9 @@ impl<'a> Cutover<'a> {
         let usual = if self.options.deny_writes { STILL_FENCED_SECONDS } else { STILL_SECONDS };
         let seconds = Duration::from_secs(self.options.still_seconds.unwrap_or(usual));
         if self.options.deny_writes && !mirror.forwards_produce {
-            fence::put_up(source, &self.topics).await?;
+            // A second run recognizes the fence by this value.
+            set_topics(self.client, &self.topics, &[(TOPIC_END, Some("waiting"))]).await?;
+            fence::put_up(source, &self.fenced).await?;
         }
         let ends = match mirror.forwards_produce {
             true => offsets(source, &self.partitions).await?,
@@ -275,7 +294,7 @@ impl<'a> Cutover<'a> {
                 &WaitLimit { timeout: Some(HELD_WITHIN) }.deadline(begun),
             )
             .await?;
-            fence::put_up(source, &self.topics).await?;
+            fence::put_up(source, &self.fenced).await?;
             clock.sleep(seconds).await;
             let before = std::mem::replace(&mut producers, self.settle(source, true, &mut notes).await?);
             let has_changed = producers
@@ -388,7 +407,7 @@ impl<'a> Cutover<'a> {
     /// Removes the fence first, because forwarding of produce requests to the source resumes afterwards.
     async fn undo(&self) -> Result<(), AdminError> {
         if let (true, Some((source, _))) = (self.options.deny_writes, &self.source) {
-            fence::take_away(source, &self.topics).await?;
+            fence::take_away(self.client, source, &self.fenced).await?;
             // Wait for the ACL change to reach all source brokers.
             self.client.host.clock().sleep(Duration::from_secs(STILL_FENCED_SECONDS)).await;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{WAIT, await_round_of_offsets, is_copied, offsets, source_file};
-use tests::command::{weir, weir_json, weir_with_input};
+use tests::command::{Cli, weir, weir_json, weir_with_input};
 use tests::kafka::Kafka;
 use tests::process::{Node, Server, runtimes, weir_binary};
 
@@ -172,4 +172,33 @@ fn a_fence_keeps_producers_out_of_the_source_until_a_rollback_that_was_interrupt
     assert_eq!(offsets(&there, "billing"), offsets(&here, "billing"));
     assert_eq!(read(&there, "orders"), read(&here, "orders"));
     assert!(write(&there).code == 0 && write(&here).code != 0, "it is written there again");
+}
+
+#[test]
+fn an_operators_own_denial_of_writes_is_compared_copied_and_never_taken_for_a_fence() {
+    let (source, node) = (Node::start(OPEN_RULES), Node::start(OPEN_RULES));
+    let (there, here) = (Cli(source.bootstrap()), Cli(node.bootstrap()));
+    let from = source_file(source.dir.path(), &there.0);
+    for topic in ["archive", "orders"] {
+        there.create(topic, 1);
+        there.produce(topic, 0..3);
+    }
+    there.run("acl add --allow-principal User:* --operation all --topic archive").out();
+    there.run("acl add --deny-principal User:* --operation write --topic archive").out();
+    let denials = || [&there, &here].map(|cli| cli.run("acl list").out().matches("DENY").count());
+    here.run(&format!("mirror create old --from {from} --topics archive,orders")).out();
+    WAIT.until("everything is copied", || is_copied(&here.0, "old", 4));
+    let cutover = format!("mirror cutover old --from {from} --deny-writes");
+    here.assert_fails(&cutover, "`weir mirror access` copies");
+    here.assert_fails(&format!("{cutover} --accept-differences"), "would also block reads");
+    assert_eq!(denials(), [1, 0], "a cut-over that fails removes only its own fences");
+
+    there.run("acl add --allow-principal User:* --operation all --topic orders").out();
+    here.run(&format!("mirror access --from {from}")).out();
+    here.run(&cutover).out();
+    here.run(&format!("mirror access --from {from}")).out();
+    assert_eq!(denials(), [2, 1]);
+    here.produce("orders", 3..5);
+    here.run(&format!("mirror rollback old --from {from}")).out();
+    assert_eq!(denials(), [1, 1]);
 }

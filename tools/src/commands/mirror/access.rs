@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use admin::client::Client;
+use admin::mirrors::fence;
 use admin::quotas;
 use metadata::{Acl, copying};
 use protocol::Str;
@@ -23,7 +24,8 @@ pub(super) async fn run(client: &Client, args: MirrorAccessArgs) -> Result<Outpu
         (Some(there), None) if !there.is_empty() => output
             .failure("cannot copy the ACLs of the source: authorizer.class.name is not set in this cluster"),
         (Some(there), here) => {
-            take_over_acls(client, &args, &there, &here.unwrap_or_default(), &mut output).await?;
+            let fenced = fence::find(client, &source).await?.fenced;
+            take_over_acls(client, &args, (&there, &fenced), &here.unwrap_or_default(), &mut output).await?;
         }
     }
     take_over_quotas(client, &args, &source, &mut output).await?;
@@ -43,14 +45,14 @@ pub(super) async fn run(client: &Client, args: MirrorAccessArgs) -> Result<Outpu
 async fn take_over_acls(
     client: &Client,
     args: &MirrorAccessArgs,
-    there: &BTreeSet<Acl>,
+    (there, fenced): (&BTreeSet<Acl>, &BTreeSet<Str>),
     here: &BTreeSet<Acl>,
     output: &mut Output,
 ) -> Result<(), String> {
     // Cluster ACLs belong to the nodes and administrators of this cluster.
     let is_removable = |acl: &Acl| args.exact && acl.resource_type != ResourceType::Cluster.code();
     let (mut new, gone) = copying::acl_changes(here, there, is_removable);
-    new.retain(|acl| !copying::is_fence(acl));
+    new.retain(|acl| !copying::is_fence(acl) || !fenced.contains(&acl.resource_name));
     if !args.dry_run {
         admin::acls::create(client, &new).await?;
         admin::acls::delete(client, &gone).await?;

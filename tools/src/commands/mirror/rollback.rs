@@ -73,7 +73,7 @@ pub(super) async fn run(
         return Ok(with_notes(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO)));
     }
     // The rollback needs the write permission that the cutover denied.
-    let fenced = fence::take_away(&source, &topics).await?;
+    let fenced = fence::take_away(client, &source, &topics).await?;
     let done = roll_back(client, &deadline, &args, &source, &mirror, &partitions, &topics).await;
     if done.is_err() && !fenced.is_empty() {
         fence::put_up(&source, &fenced).await?;
