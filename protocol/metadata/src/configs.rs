@@ -118,6 +118,12 @@ impl Configs {
         self.pair.as_deref()
     }
 
+    /// The cluster-wide `weir.remote.restore.pending`. A restore leaves it `false`.
+    pub fn restore_pending(&self) -> Option<bool> {
+        let value = self.value(&ConfigResource::cluster_default(), "weir.remote.restore.pending")?;
+        Some(value.trim().eq_ignore_ascii_case("true"))
+    }
+
     /// The pair, if this is its mirror.
     pub fn pair_of(&self, mirror: &str) -> Option<&Pair> {
         self.pair().filter(|pair| pair.mirror == mirror)

@@ -97,11 +97,16 @@ impl GroupShard {
         &self.offsets
     }
 
-    /// Makes a member from the other cluster of a pair join again. Only the offsets of its group are here, and clients
-    /// treat GROUP_ID_NOT_FOUND as fatal.
+    /// Whether members may come from the other cluster of a pair, or from a lost cluster that this one has restored.
+    fn has_predecessor(&self) -> bool {
+        self.image.configs.pair().is_some() || self.image.configs.restore_pending().is_some()
+    }
+
+    /// Makes a member from another cluster join again. Only the offsets of its group are here, and clients treat
+    /// GROUP_ID_NOT_FOUND as fatal.
     fn check_not_moved(&self, id: &str, member_epoch: i32) -> Result<(), Refusal> {
         let is_empty = || self.groups.get(id).is_none_or(Group::is_empty);
-        if member_epoch > 0 && self.image.configs.pair().is_some() && is_empty() {
+        if member_epoch > 0 && self.has_predecessor() && is_empty() {
             return Err(Refusal::moved_member(id));
         }
         Ok(())

@@ -12,15 +12,13 @@ use std::time::Duration;
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
-use metadata::{Acls, ConfigResource, Configs, DelegationTokens, Image, ScramCredentials, Topic};
+use metadata::{Acls, Configs, DelegationTokens, Image, ScramCredentials, Topic};
 use protocol::bounds;
 use security::Rate;
 use settings::write_switch::WriteSwitch;
 use tokio::sync::watch;
 
 use crate::cluster::deleted_topics::DeletedTopics;
-
-const RESTORE_PENDING: &str = "weir.remote.restore.pending";
 
 #[derive(Debug)]
 pub struct MetadataCache {
@@ -29,7 +27,7 @@ pub struct MetadataCache {
     applied: watch::Sender<Arc<Image>>,
     /// Every request reads this, so it must not need the lock of the image.
     has_request_time_quotas: AtomicBool,
-    /// The cluster-wide `RESTORE_PENDING` as 0 or 1, or -1 if it is not set. Every request reads this too.
+    /// `Configs::restore_pending` as 0 or 1, or -1 if it is not set. Every request reads this too.
     restore_pending: AtomicI8,
     pub write_switch: WriteSwitch,
     confirmed_ms: AtomicI64,
@@ -95,8 +93,7 @@ impl MetadataCache {
         let limits_time = image.client_quotas.has_key(Rate::RequestPercentage.key());
         self.has_request_time_quotas.store(limits_time, Ordering::Relaxed);
         self.write_switch.note_published(&image);
-        let pending = image.configs.value(&ConfigResource::cluster_default(), RESTORE_PENDING);
-        let pending = pending.map_or(-1, |text| i8::from(text.trim().eq_ignore_ascii_case("true")));
+        let pending = image.configs.restore_pending().map_or(-1, i8::from);
         self.published.send_replace(image);
         // Do this last, so that a request that finds the cluster open also finds the restored ACLs.
         self.restore_pending.store(pending, Ordering::Release);

@@ -207,6 +207,14 @@ fn a_client_whose_user_or_acl_is_not_restored_yet_gets_no_error_after_which_it_g
     cli.assert_fails("config set broker 1 weir.remote.restore.pending=false", "only for the whole cluster");
     cli.run("config set broker default weir.remote.restore.pending=false").out();
     LONG_WAIT.until("clients are refused", || are_dropped() == [false; 2]);
+    // These members of the lost cluster have not reached this one while it was closed.
+    requests::send(&connect(own), ApiKey::FindCoordinator, json!({"coordinatorKeys": ["g"]}));
+    for key in [ApiKey::ConsumerGroupHeartbeat, ApiKey::ShareGroupHeartbeat] {
+        let heartbeat = json!({"groupId": "g", "memberId": "m", "memberEpoch": 3});
+        let code = || requests::send(&connect(own), key, heartbeat.clone())["errorCode"].clone();
+        LONG_WAIT
+            .until_value("the member must join again", code, |it| *it == ErrorCode::UnknownMemberId.code());
+    }
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl GroupShard {
                 group.tombstones(&mut Turn { now, config, image, timers: &mut self.timers, effects });
             }
             // The classic members of a mixed group have moved from the other cluster first.
-            Some(Group::Classic(_)) if self.image.configs.pair().is_some() => {
+            Some(Group::Classic(_)) if self.has_predecessor() => {
                 return Err(Refusal::moved_member(id));
             }
             Some(_) => return Err(Refusal::other_type(id, "consumer")),
