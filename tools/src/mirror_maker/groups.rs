@@ -6,7 +6,7 @@ use std::sync::Arc;
 use admin::client::Client;
 use admin::groups::copying::{self, GroupCopy, Keep};
 use admin::groups::{self, Listed};
-use admin::offsets::EARLIEST;
+use admin::offsets::{EARLIEST, LATEST};
 use protocol::{CollectMap, Str};
 use tokio::sync::mpsc;
 use wire::client::{CommittedOffset, GroupOffsets, NamedPartition};
@@ -51,11 +51,25 @@ impl<'a> Groups<'a> {
 
     /// Runs beside the copying of records. Cancellation is safe: a round can be repeated.
     pub(super) async fn run(mut self, mut rounds: mpsc::Receiver<Round>) {
-        while let Some(round) = rounds.recv().await {
+        while let Some(mut round) = rounds.recv().await {
+            self.forget_deleted_copies(&mut round).await;
             if let Err(why) = Box::pin(self.sync(&round)).await {
                 tracing::warn!(why, "cannot copy group offsets");
             }
         }
+    }
+
+    /// A copy that ends before its last record was created again, which the flow notices only at its next record.
+    async fn forget_deleted_copies(&self, round: &mut Round) {
+        let places = round.partitions.iter().map(|((_, index), (topic, _))| (topic.clone(), *index));
+        let ends = self.target.cluster.offsets_for(Vec::from_iter(places), LATEST).await;
+        round.partitions.retain(|(_, index), (topic, translation)| {
+            let Some(Ok(end)) = ends.get(&(topic.clone(), *index)) else { return false };
+            if translation.last().is_some_and(|(_, last)| last >= *end) {
+                *translation = Arc::new(Translation::of_empty_copy());
+            }
+            true
+        });
     }
 
     async fn sync(&mut self, round: &Round) -> Result<(), String> {

@@ -26,6 +26,11 @@ pub(super) struct Translation {
 }
 
 impl Translation {
+    /// Translates every offset to 0.
+    pub(super) fn of_empty_copy() -> Translation {
+        Translation { runs: [Run { upstream: 0, downstream: 0, count: 0 }].into() }
+    }
+
     /// Records that `count` records starting at `upstream` were written starting at `downstream`.
     pub(super) fn note(&mut self, upstream: i64, downstream: i64, count: i64) {
         // The topic was created again at the target.
@@ -51,10 +56,13 @@ impl Translation {
         self.runs.push_back(Run { upstream, downstream, count });
     }
 
-    /// Translates a committed offset. Returns `None` if it precedes all known runs.
+    /// Translates a committed offset. Returns `None` if it precedes all known runs, and the copy has earlier records.
     pub(super) fn translate(&self, upstream: i64) -> Option<i64> {
         let after = self.runs.partition_point(|run| run.upstream <= upstream);
-        let run = self.runs[after.checked_sub(1)?];
+        let Some(at) = after.checked_sub(1) else {
+            return self.first().map(|it| it.1).filter(|first| *first == 0);
+        };
+        let run = self.runs[at];
         Some(run.downstream + (upstream - run.upstream).min(run.count))
     }
 
@@ -82,7 +90,7 @@ mod tests {
         known.note(151, 50, 30);
         assert_eq!(known.runs.len(), 2);
         let translated = [99, 100, 149, 150, 151, 181, 500].map(|upstream| known.translate(upstream));
-        assert_eq!(translated, [None, Some(0), Some(49), Some(50), Some(50), Some(80), Some(80)]);
+        assert_eq!(translated, [Some(0), Some(0), Some(49), Some(50), Some(50), Some(80), Some(80)]);
         assert_eq!(known.last(), Some((180, 79)));
     }
 
@@ -95,7 +103,7 @@ mod tests {
         known.note(0, 15, 2);
         assert_eq!((known.translate(0), known.translate(7)), (Some(15), Some(17)), "a recreated topic");
         known.note(100, 0, 5);
-        assert_eq!((known.translate(1), known.translate(101)), (None, Some(1)), "a recreated copy");
+        assert_eq!((known.translate(1), known.translate(101)), (Some(0), Some(1)), "a recreated copy");
         known.note(200, 4, 1);
         assert_eq!(
             (known.translate(105), known.translate(200)),

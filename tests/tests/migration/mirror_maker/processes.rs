@@ -157,4 +157,7 @@ fn the_stored_syncs_of_a_deleted_copy_make_no_group_skip_a_record() {
     maker.stop();
     let _maker = Maker::weir(&file);
     await_copied_group("after-a-restart", 5, 0);
+    b.run("topic delete a.t").out();
+    b.create("a.t", 1);
+    await_copied_group("with-a-quiet-source", 25, 0);
 }
