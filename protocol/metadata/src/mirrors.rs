@@ -173,6 +173,12 @@ impl Mirror {
     pub fn purge_grace(image: &Image, topic: &str) -> Option<std::time::Duration> {
         let pair = image.configs.pair().filter(|_| image.features.has_weir_formats_4())?;
         Mirror::of_topic(image, topic).filter(|name| **name == *pair.mirror)?;
+        Mirror::grace_of_pair(image)
+    }
+
+    /// `deleted.topics.grace.ms`. None outside of a pair.
+    pub fn grace_of_pair(image: &Image) -> Option<std::time::Duration> {
+        let pair = image.configs.pair()?;
         let text = match image.configs.value(&ConfigResource::mirror(&pair.mirror), GRACE_MS) {
             Some(text) => text.to_string(),
             None => config::mirror().get(GRACE_MS)?.default_value()?.to_string(),

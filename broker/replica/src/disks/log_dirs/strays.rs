@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::{Clock, Fs, Mutex};
-use metadata::{Image, deletions};
+use metadata::{Image, Mirror, deletions};
 use protocol::messages::describe_log_dirs_response::StrayLog;
 use protocol::{Str, Uuid};
 use settings::cordoned_dirs::absolute;
@@ -48,8 +48,14 @@ struct Counted {
     purge: Option<Purge>,
 }
 
-/// Of the purges of a partition, only the largest and the newest stay, because Kafka Streams purges all the time.
-fn expired_purges(strays: &[Counted], now_ms: i64, needs_space: bool) -> Vec<UnassignedLog> {
+/// Of the purges of a partition, only the largest and the newest stay, because Kafka Streams purges all the time. Without
+/// a present grace period, each has that of its time.
+fn expired_purges(
+    strays: &[Counted],
+    grace: Option<Duration>,
+    now_ms: i64,
+    needs_space: bool,
+) -> Vec<UnassignedLog> {
     let mut by_partition: BTreeMap<_, Vec<(&Counted, Purge)>> = BTreeMap::new();
     for (stray, purge) in strays.iter().filter_map(|it| Some((it, it.purge?))) {
         by_partition.entry((stray.topic_id, stray.log.partition)).or_default().push((stray, purge));
@@ -59,6 +65,7 @@ fn expired_purges(strays: &[Counted], now_ms: i64, needs_space: bool) -> Vec<Una
         let largest = purges.iter().map(|(stray, purge)| (stray.bytes, purge.time_ms)).max();
         let newest = purges.iter().map(|(_, purge)| purge.time_ms).max();
         for (stray, Purge { time_ms, grace_ms, .. }) in purges {
+            let grace_ms = grace.map_or(grace_ms, |it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX));
             let is_wanted = Some((stray.bytes, time_ms)) == largest || Some(time_ms) == newest;
             let kept_ms = if is_wanted && !needs_space { grace_ms.max(PURGE_MS_MAX) } else { PURGE_MS_MAX };
             expired.extend((now_ms.saturating_sub(time_ms) >= kept_ms).then(|| stray.log.clone()));
@@ -109,7 +116,12 @@ impl Dir {
         };
         let Some(Ok(Some(found))) = self.unless_stalled(self.disk.read_slow(list)).await else { return };
         let (mut logs, mut total_bytes) = (0, 0);
-        let expired = expired_purges(&found, clock.bounds().earliest_ms, self.room.is_nearly_full());
+        let expired = expired_purges(
+            &found,
+            Mirror::grace_of_pair(image),
+            clock.bounds().earliest_ms,
+            self.room.is_nearly_full(),
+        );
         self.strays.unassigned.lock().extend(expired);
         for Counted { log, topic_id, bytes, purge } in found {
             match topic_id {
@@ -170,12 +182,14 @@ mod tests {
         let strays =
             [("large", 9, Some(0)), ("small", 5, Some(1)), ("new", 1, Some(30_000)), ("other", 1, None)];
         let expired = |now_ms, needs_space| {
-            let logs = expired_purges(&strays.map(stray), now_ms, needs_space);
+            let logs = expired_purges(&strays.map(stray), None, now_ms, needs_space);
             Vec::from_iter(logs.iter().map(|it| it.path.display().to_string())).join(" ")
         };
         assert_eq!(expired(40_000, false), "small");
         assert_eq!(expired(40_000, true), "large small");
         assert_eq!(expired(100_000, false), "large small");
         assert_eq!(expired(130_000, false), "large small new");
+        let raised = Some(Duration::from_secs(200));
+        assert_eq!(expired_purges(&strays.map(stray), raised, 130_000, false).len(), 1);
     }
 }
