@@ -13,6 +13,7 @@ use protocol::{Str, Uuid};
 use serde::{Deserialize, Serialize};
 
 use crate::configs::Values;
+use crate::mirrors::GRACE_MS;
 use crate::pair::objects::{PARTITIONS, REPLICAS, is_state_of_topic};
 use crate::{ConfigResource, Image, ResourceType, Topic};
 
@@ -107,4 +108,14 @@ pub fn proof(image: &Image, id: Uuid) -> Str {
 
 pub fn offset_of_proof(proof: &str) -> i64 {
     proof.trim_end_matches(WAS_KEPT).parse().unwrap_or(0)
+}
+
+/// How long a standby keeps what its primary has deleted. None outside of a pair.
+pub fn grace(image: &Image) -> Option<std::time::Duration> {
+    let pair = image.configs.pair()?;
+    let text = match image.configs.value(&ConfigResource::mirror(&pair.mirror), GRACE_MS) {
+        Some(text) => text.to_string(),
+        None => protocol::config::mirror().get(GRACE_MS)?.default_value()?.to_string(),
+    };
+    text.trim().parse().ok().map(std::time::Duration::from_millis)
 }

@@ -18,7 +18,7 @@ use crate::{Image, ResourceType};
 
 /// The config of a topic that names its mirror.
 pub const TOPIC_MIRROR: &str = "weir.mirror";
-const GRACE_MS: &str = "deleted.topics.grace.ms";
+pub(crate) const GRACE_MS: &str = "deleted.topics.grace.ms";
 /// The config that is set on a mirrored topic when its cut-over begins.
 pub const TOPIC_END: &str = "weir.mirror.end";
 /// The value of `TOPIC_END` that stops a copy without its source.
@@ -173,17 +173,7 @@ impl Mirror {
     pub fn purge_grace(image: &Image, topic: &str) -> Option<std::time::Duration> {
         let pair = image.configs.pair().filter(|_| image.features.has_weir_formats_4())?;
         Mirror::of_topic(image, topic).filter(|name| **name == *pair.mirror)?;
-        Mirror::grace_of_pair(image)
-    }
-
-    /// `deleted.topics.grace.ms`. None outside of a pair.
-    pub fn grace_of_pair(image: &Image) -> Option<std::time::Duration> {
-        let pair = image.configs.pair()?;
-        let text = match image.configs.value(&ConfigResource::mirror(&pair.mirror), GRACE_MS) {
-            Some(text) => text.to_string(),
-            None => config::mirror().get(GRACE_MS)?.default_value()?.to_string(),
-        };
-        text.trim().parse().ok().map(std::time::Duration::from_millis)
+        crate::deletions::grace(image)
     }
 }
 

@@ -155,7 +155,7 @@ impl Journal {
         first_unread().map_or(Ok(()), Err)
     }
 
-    /// The writers must have ended. `has_cut` says that a fail-over was asked to leave only whole transactions.
+    /// The writers must have ended. `has_cut` says that a fail-over had the option to leave only whole transactions.
     pub async fn check_transactions(self, has_cut: bool) -> Result<(), String> {
         let promise = match self.notes.lock().had_disaster {
             false => Promise::ExactlyOnce,

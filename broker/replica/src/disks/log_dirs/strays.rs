@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::{Clock, Fs, Mutex};
-use metadata::{Image, Mirror, deletions};
+use metadata::{Image, deletions};
 use protocol::messages::describe_log_dirs_response::StrayLog;
 use protocol::{Str, Uuid};
 use settings::cordoned_dirs::absolute;
@@ -118,7 +118,7 @@ impl Dir {
         let (mut logs, mut total_bytes) = (0, 0);
         let expired = expired_purges(
             &found,
-            Mirror::grace_of_pair(image),
+            deletions::grace(image),
             clock.bounds().earliest_ms,
             self.room.is_nearly_full(),
         );
