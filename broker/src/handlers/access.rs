@@ -148,7 +148,8 @@ impl Broker {
 /// Whether the client is a node, or the command of an administrator. Without ACLs, every user counts as one.
 pub(super) fn passes_restore(cx: &Context) -> bool {
     let is_allowed = |operation| cx.allowed(operation, Resource::CLUSTER);
-    standby::is_weir(cx) && (is_allowed(Operation::AlterConfigs) || is_allowed(Operation::ClusterAction))
+    standby::is_weir(cx)
+        && [Operation::AlterConfigs, Operation::Alter, Operation::ClusterAction].into_iter().any(is_allowed)
 }
 
 #[cfg(test)]

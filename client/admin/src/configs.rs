@@ -185,6 +185,18 @@ pub async fn of_all_topics(client: &Client, key: &str) -> Result<BTreeMap<Str, S
     Ok(values)
 }
 
+/// Whether a setting is `true` on at least one of the brokers that describe it.
+pub async fn is_on_at_some_broker(client: &Client, key: &str) -> bool {
+    let is_on = async |id: i32| {
+        let broker = Entity { kind: EntityKind::Broker, name: id.to_string() };
+        let results = describe_configs(client, &broker, &[key]).await.unwrap_or_default();
+        results.iter().flat_map(|result| &result.configs).any(|it| it.value.as_deref() == Some("true"))
+    };
+    let brokers = client.metadata(Some(&[])).await.unwrap_or_default().brokers;
+    let checks: Vec<_> = brokers.iter().map(|broker| Box::pin(is_on(broker.node_id))).collect();
+    futures_util::future::join_all(checks).await.contains(&true)
+}
+
 /// The value of a cluster-wide setting. None if it is empty or unknown, or if the user may not describe it.
 pub async fn of_any_broker(client: &Client, key: &str) -> Result<Option<String>, AdminError> {
     let brokers = client.metadata(Some(&[])).await?.brokers;

@@ -218,6 +218,25 @@ fn a_client_whose_user_or_acl_is_not_restored_yet_gets_no_error_after_which_it_g
 }
 
 #[test]
+fn a_restore_also_opens_a_broker_that_is_the_only_one_to_wait_for_it() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    lost.create_filled("t");
+    lost.wait_for_backup(1, 0);
+    drop(lost);
+
+    let mut site = Site::start(3, bucket.path(), &[OTHER_CLUSTER_ID]);
+    site.create("own", "-p 1");
+    site.nodes[2].stop();
+    site.nodes[2].add_settings(["weir.remote.restore.pending=true".to_owned()]);
+    Node::launch_all(&mut site.nodes[2..]);
+    let is_closed = || site.cli.run("cluster health").out.contains("closed to applications");
+    LONG_WAIT.until("the health check finds the broker", is_closed);
+    site.weir("cluster restore");
+    LONG_WAIT.until("the broker is open", || !is_closed());
+}
+
+#[test]
 fn a_running_cluster_checks_its_own_backup_and_the_list_of_sources_names_the_original() {
     let bucket = tempfile::tempdir().unwrap();
     let source = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);

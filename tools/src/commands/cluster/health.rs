@@ -3,7 +3,6 @@
 mod problems;
 
 use admin::cluster_state::{self, ClusterState};
-use admin::configs::{Entity, EntityKind, describe_configs};
 use admin::deliveries;
 use admin::mirrors::pair;
 use admin::reassignments::additions::Additions;
@@ -181,14 +180,12 @@ async fn balancer(client: &Client) -> Result<(String, Vec<Finding>), AdminError>
 
 /// None unless the cluster waits for a restore.
 async fn restore(client: &Client) -> Option<CheckResult> {
-    let client = client.with_timeout(client.timeout);
-    let id = client.metadata(Some(&[])).await.ok()?.brokers.first()?.node_id;
-    let broker = Entity { kind: EntityKind::Broker, name: id.to_string() };
-    let pending = describe_configs(&client, &broker, &[PENDING]).await.ok()?.pop()?.configs.pop()?.value?;
+    let is_pending =
+        admin::configs::is_on_at_some_broker(&client.with_timeout(client.timeout), PENDING).await;
     let why = format!(
         "the cluster is closed to applications, until `weir cluster restore` or {PENDING}=false opens it"
     );
-    (pending.as_str() == "true").then(|| Status::Warning.because(why))
+    is_pending.then(|| Status::Warning.because(why))
 }
 
 /// None unless the cluster reports that it belongs to a pair.

@@ -22,8 +22,10 @@ pub(super) async fn close(destination: &Destination, remarks: &mut Remarks) -> b
                 })
                 .is_ok()
         }
+        // Only some config files may have it.
+        Some(_) => configs::is_on_at_some_broker(&destination.client, PENDING).await,
         // Brokers of earlier releases lack the setting.
-        _ => false,
+        None => false,
     }
 }
 
