@@ -23,6 +23,8 @@ use crate::error::SyncError;
 #[derive(Default)]
 pub(super) struct AccessSync {
     compared: Option<Instant>,
+    /// Whether topics were still copied at the last check.
+    was_copying: bool,
     /// Those of the source at the last check.
     quotas: Quotas,
 }
@@ -32,17 +34,23 @@ impl AccessSync {
     pub(super) async fn keep(&mut self, copying: &Copying, image: &Image) -> Option<String> {
         let mirror = &copying.mirror;
         let now = copying.context.host.clock().now();
-        if !mirror.syncs_acls && !mirror.syncs_quotas
-            || self.compared.is_some_and(|at| now - at < bounds::MIRROR_CONFIGS_INTERVAL)
-        {
+        if !mirror.syncs_acls && !mirror.syncs_quotas {
+            return None;
+        }
+        let is_cut_over = is_cut_over(image, mirror);
+        let was_copying = std::mem::replace(&mut self.was_copying, !is_cut_over);
+        if is_cut_over {
+            // What the source has revoked since the last check would otherwise stay allowed.
+            let revokes = was_copying && mirror.syncs_acls;
+            let result = if revokes { take_over_acls(copying, image, false).await } else { Ok(()) };
+            return was_copying.then(|| result.err().map(|why| why.to_string()).unwrap_or_default());
+        }
+        if self.compared.is_some_and(|at| now - at < bounds::MIRROR_CONFIGS_INTERVAL) {
             return None;
         }
         self.compared = Some(now);
-        if is_cut_over(image, mirror) {
-            return Some(String::new());
-        }
         // Try both, so that one failure does not hide the other.
-        let acls = if mirror.syncs_acls { take_over_acls(copying, image).await } else { Ok(()) };
+        let acls = if mirror.syncs_acls { take_over_acls(copying, image, true).await } else { Ok(()) };
         let quotas = if mirror.syncs_quotas { self.take_over_quotas(copying, image).await } else { Ok(()) };
         let obstacles: Vec<String> =
             [acls, quotas].into_iter().filter_map(Result::err).map(|why| why.to_string()).collect();
@@ -84,7 +92,7 @@ fn is_cut_over(image: &Image, mirror: &Mirror) -> bool {
     writers.contains(&None) && !writers.contains(&Some(&mirror.name))
 }
 
-async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncError> {
+async fn take_over_acls(copying: &Copying, image: &Image, adds: bool) -> Result<(), SyncError> {
     let response = copying.source.call_any(&all_entries(), true).await?;
     let there: BTreeSet<Acl> = match ErrorCode::from_code(response.error_code) {
         // The source has no authorizer.
@@ -105,7 +113,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
     }
     let (new, gone) = changes(&image.acls, &copying.mirror, &there);
     let link = &copying.context.link;
-    for request in copying::acl_creations(&new) {
+    for request in copying::acl_creations(new.iter().filter(|_| adds)) {
         let request = CreateAclsRequest { mirror: copying.mirror.name.clone(), ..request };
         let response = link.call_once(&request).await?;
         for result in response.results {

@@ -4,7 +4,7 @@ pub mod comparison;
 pub mod cutover;
 pub mod drill;
 pub mod fence;
-mod groups;
+pub mod groups;
 pub mod incomplete;
 pub mod loss;
 pub mod lost_markers;

@@ -54,7 +54,7 @@ pub async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), Admin
     crate::acls::create(source, &topics.iter().map(fence).collect::<Vec<_>>()).await
 }
 
-/// The topics that nobody may write to at the source.
+/// The topics on which the source denies writes to all users.
 #[derive(Debug, Default)]
 pub struct Denials {
     pub fenced: BTreeSet<Str>,

@@ -30,6 +30,7 @@ pub(super) async fn await_copied(
     let clock = client.host.clock();
     let deadline = WaitLimit { timeout: Some(GROUPS_WITHIN) }.deadline(clock.now());
     let mut notes = groups::settings::missing_here(client, source, &open).await;
+    notes.extend(note_deleted(client, &open, mirror, topics).await?);
     loop {
         let begun = clock.now();
         let mut there = groups::positions_of(source, &open).await;
@@ -64,12 +65,41 @@ pub(super) async fn await_copied(
     }
 }
 
+/// Names the groups that have offsets here and never had members, if the source has no such group. A mirror deletes none.
+async fn note_deleted(
+    client: &Client,
+    at_source: &[Listed],
+    mirror: &Mirror,
+    topics: &BTreeSet<Str>,
+) -> Result<Option<String>, AdminError> {
+    let there: BTreeSet<_> = at_source.iter().map(|group| (&group.name, group.is_share())).collect();
+    let mut own = all_groups(client).await?;
+    own.retain(|it| {
+        it.has_positions() && mirror.has_group(&it.name) && !there.contains(&(&it.name, it.is_share()))
+    });
+    let positions = groups::positions_of(client, &own).await;
+    let mut names = Vec::new();
+    for group in &own {
+        let offsets = positions.get(group.name.as_str()).and_then(|read| read.as_ref().ok());
+        let reads_copies = offsets.is_some_and(|it| it.keys().any(|(topic, _)| topics.contains(topic)));
+        if reads_copies && !has_had_members(client, group).await? {
+            names.push(group.name.clone());
+        }
+    }
+    Ok((!names.is_empty()).then(|| {
+        format!(
+            "these groups have offsets here, but no longer at the source; delete them here if they are to start again: {}",
+            super::transactions::some_of(names)
+        )
+    }))
+}
+
 /// Waits while a broker does not respond or a coordinator is loading.
 pub(super) async fn all_groups(client: &Client) -> Result<Vec<Listed>, AdminError> {
     retried(client, || groups::listed(client, &[], &[]), Result::is_err).await
 }
 
-async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, AdminError> {
+pub async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, AdminError> {
     if !group.is_share() {
         // Only members set a protocol.
         return Ok(!group.protocol().is_empty());

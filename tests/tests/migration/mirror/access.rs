@@ -111,4 +111,8 @@ fn a_mirror_copies_acls_and_removes_those_that_the_source_revokes() {
         [true, false, true] => Ok(()),
         other => Err(format!("{other:?}")),
     });
+
+    allow(&there, "remove", "alice");
+    weir(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "1"]).out();
+    WAIT.until("what was revoked just before the cut-over is gone", || readers() == [false, false, true]);
 }

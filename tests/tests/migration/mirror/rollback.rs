@@ -202,3 +202,25 @@ fn an_operators_own_denial_of_writes_is_compared_copied_and_never_taken_for_a_fe
     here.run(&format!("mirror rollback old --from {from}")).out();
     assert_eq!(denials(), [1, 1]);
 }
+
+#[test]
+fn a_cut_over_names_deleted_groups_and_a_rollback_does_not_rewind_a_group_that_has_stayed() {
+    let (source, node) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(node.bootstrap()));
+    let from = source_file(source.dir.path(), &there.0);
+    there.create("t", 1);
+    there.produce("t", 0..10);
+    let commit = |group: &str, offset: i32| {
+        there.run(&format!("group reset-offsets {group} --topic t --to-offset {offset} --execute")).out();
+    };
+    ["deleted", "stayed"].into_iter().for_each(|group| commit(group, 2));
+    here.run(&format!("mirror create old --from {from} --topics t")).out();
+    here.run(&format!("mirror verify old --from {from} --wait")).out();
+    assert!(offsets(&here.0, "deleted").is_ok(), "verify waits for the groups");
+    there.run("group delete deleted").out();
+    let cutover = here.run(&format!("mirror cutover old --from {from} --still 1"));
+    assert!(cutover.code == 0 && cutover.err.contains("start again: deleted"), "{cutover:?}");
+    commit("stayed", 4);
+    here.run(&format!("mirror rollback old --from {from}")).out();
+    assert_eq!(there.rows("group describe stayed", &["current_offset"]), serde_json::json!([[4], [4]]));
+}

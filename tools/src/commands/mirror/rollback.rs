@@ -16,6 +16,7 @@ use admin::configs::{self, EntityKind};
 use admin::groups;
 use admin::groups::copying::{self, Keep};
 use admin::mirrors::comparison::{self, Kind, Scope, Sides};
+use admin::mirrors::groups::has_had_members;
 use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
 use admin::wait_limit::{Deadline, WaitLimit};
@@ -375,7 +376,10 @@ async fn groups(
     let mut listed = groups::listed(client, &[], &[]).await?;
     listed.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let mut positions = groups::positions_of(client, &listed).await;
-    let mut copies = Vec::new();
+    let at_source = groups::listed(source, &[], &[]).await?;
+    let running: BTreeSet<&String> =
+        at_source.iter().filter(|it| it.has_members()).map(|it| &it.name).collect();
+    let (mut moved, mut without_members) = (Vec::new(), Vec::new());
     for group in &listed {
         let name = &group.name;
         let mut committed = positions.remove(name.as_str()).transpose()?.unwrap_or_default();
@@ -387,9 +391,17 @@ async fn groups(
                 "group {name} still has members in this cluster: records that they consume from now on will be consumed again at the source"
             ));
         }
-        copies.push(group.with_offsets(committed));
+        // Such a group has only the mirror's offsets, or its consumers assign their partitions themselves.
+        match has_had_members(client, group).await? {
+            true => moved.push(group.with_offsets(committed)),
+            false if running.contains(name) || committed.is_empty() => {}
+            false => without_members.push(group.with_offsets(committed)),
+        }
     }
-    let results = copying::copy(source, &copies, Keep::Nothing, &source.topic_names().await?).await;
+    let topic_names = source.topic_names().await?;
+    let mut results = copying::copy(source, &moved, Keep::Nothing, &topic_names).await;
+    results.extend(copying::copy(source, &without_members, Keep::Ahead, &topic_names).await);
+    let copies = [moved, without_members].concat();
     for (group, why) in
         copies.iter().zip(&results).filter_map(|(it, result)| Some((it, result.as_ref().err()?)))
     {

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ::client::consumer::Aborted;
+use admin::AdminError;
 use admin::client::{Client, to_message};
 use admin::configs::{self, Entity, EntityKind};
 use admin::mirrors::comparison::{self, Comparison, Kind, Scope, Sides};
@@ -19,7 +20,9 @@ use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
 use admin::wait_limit::{Deadline, WaitLimit};
+use metadata::Mirror;
 use protocol::batch::{Batch, BatchHeader, batches};
+use protocol::bounds;
 use protocol::{CLEANUP_POLICY, Str};
 use serde_json::Value;
 use wire::client::{Cluster, FetchOptions, Fetched, NamedPartition};
@@ -32,6 +35,8 @@ use crate::commands::config::described;
 use crate::output::Output;
 use crate::progress::Progress;
 
+/// More than a round of copying offsets. A group that still consumes at the source always differs.
+const GROUPS_WITHIN: Duration = bounds::MIRROR_GROUPS_INTERVAL.saturating_add(comparison::SETTLED_WITHIN);
 /// The fetch size for each cluster.
 const FETCH_BYTES: i32 = 8 << 20;
 
@@ -70,13 +75,7 @@ pub(super) async fn run(
     let has_group = |group: &str| mirror.as_ref().is_some_and(|it| it.has_group(group));
     let scope =
         Scope { topics: &topics, has_contents: true, groups: mirror.as_ref().map(|_| &has_group as _) };
-    let compare_all = || Box::pin(comparison::of_copies(client, &source, scope, mirror.as_ref()));
-    let mut found = compare_all().await?;
-    // A mirror copies the offsets of a group after their records.
-    if args.wait && found.differences.iter().any(|it| it.kind == Kind::GroupOffset) {
-        clock.sleep(comparison::SETTLED_WITHIN).await;
-        found = compare_all().await?;
-    }
+    let found = compare_clusters(client, &source, scope, mirror.as_ref(), args.wait).await?;
     let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
     let mut lacking = report(found, remedy, &mut output);
     let mut compacted = BTreeMap::new();
@@ -104,6 +103,27 @@ pub(super) async fn run(
         progress.add(1);
     }
     Ok(output)
+}
+
+/// A mirror copies the offsets of a group after their records, so `waits` gives it time for that.
+async fn compare_clusters(
+    client: &Client,
+    source: &Client,
+    scope: Scope<'_>,
+    mirror: Option<&Mirror>,
+    waits: bool,
+) -> Result<Comparison, AdminError> {
+    let clock = client.host.clock();
+    let until = clock.now() + GROUPS_WITHIN;
+    loop {
+        let found = Box::pin(comparison::of_copies(client, source, scope, mirror)).await?;
+        let is_behind =
+            found.differences.iter().any(|it| it.kind == Kind::GroupOffset && it.source.is_some());
+        if !waits || !is_behind || clock.now() >= until {
+            return Ok(found);
+        }
+        clock.sleep(comparison::SETTLED_WITHIN).await;
+    }
 }
 
 async fn has_compaction(client: &Client, topic: &Str) -> Result<bool, String> {
