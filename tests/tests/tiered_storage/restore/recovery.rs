@@ -157,8 +157,7 @@ fn a_restoring_cluster_is_closed_to_applications_and_services_until_its_acls_are
     site.create("taken", "-p 1");
     let retriable = [ErrorCode::LeaderNotAvailable, ErrorCode::NotLeaderOrFollower, ErrorCode::NotController];
     assert_eq!(errors_of_application(&site), retriable.map(|it| i64::from(it.code())));
-    site.create("notes", "-p 1");
-    site.weir("produce notes -v early");
+    site.weir("produce taken -v early");
     assert_eq!(http(port, "/subjects").unwrap().0, 500);
     site.weir("cluster restore");
     LONG_WAIT.until("the registry serves", || http(port, "/subjects").unwrap().0 == 200);

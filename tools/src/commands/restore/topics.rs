@@ -17,7 +17,7 @@ use tiered::backup::{Settings, is_in_bucket, is_tiered};
 use tiered::restore::{self, Plan, Receipt, Selection, Source, TopicDir};
 use wire::client::NamedPartition;
 
-use super::{Destination, is_restored, report, to_message};
+use super::{Destination, PENDING, is_restored, report, to_message};
 use crate::progress::Progress;
 
 pub(super) const RESTORED_FROM: &str = "weir.remote.restored.from";
@@ -274,7 +274,9 @@ async fn finished_earlier(
 ) -> Result<Vec<Receipt>, String> {
     if !topic.is_in_bucket() {
         let ends = offsets::at(&destination.client, &topic.named_partitions(partitions), LATEST).await?;
-        if partitions != topic.partitions || ends.values().any(|end| *end != 0) {
+        // In a closed cluster, only an administrator can have written records, and the backup has none to overwrite them.
+        let is_closed = destination.settings.get(PENDING).is_some_and(|value| value == "true");
+        if partitions != topic.partitions || !is_closed && ends.values().any(|end| *end != 0) {
             return Err(topic.exists());
         }
         return Ok(vec![Receipt::default(); ends.len()]);
