@@ -1,6 +1,7 @@
 //! `weir mirror create --standby`, `switchover`, `failover` and `rejoin`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use admin::client::Client;
 use admin::configs::{self, Entity, EntityKind};
@@ -14,6 +15,10 @@ use protocol::config::{Endpoint, SecurityProtocol, SecurityProtocols, address_of
 use super::{connect_source, list, name_of, plan, settings_from};
 use crate::cli::{MirrorCreateArgs, MirrorFailoverArgs, MirrorRoleArgs, MirrorSwitchoverArgs};
 use crate::output::Output;
+use crate::progress::Progress;
+
+/// After this time, a rejoin says what it waits for.
+const SLOW_REJOIN: Duration = Duration::from_secs(15);
 
 pub(crate) async fn create(client: &Client, args: MirrorCreateArgs) -> Result<Output, String> {
     let name = name_of(&args);
@@ -129,7 +134,19 @@ pub(super) async fn rejoin(
     args: MirrorRoleArgs,
 ) -> Result<Output, String> {
     let options = options_of(args);
-    Ok(output_of(Box::pin(pair::rejoin(client, limit, &options)).await?, &options))
+    let clock = client.host.clock();
+    let mut rejoin = Box::pin(pair::rejoin(client, limit, &options));
+    let outcome = match clock.timeout(SLOW_REJOIN, &mut rejoin).await {
+        Ok(outcome) => outcome,
+        Err(_) => {
+            Progress::new(clock, "", None).say(
+                "still waiting: each partition of the former primary needs a leader and must save its records; \
+                 `weir cluster health` there shows the partitions without one",
+            );
+            rejoin.await
+        }
+    };
+    Ok(output_of(outcome?, &options))
 }
 
 fn options_of(args: MirrorRoleArgs) -> Options {
