@@ -3,7 +3,7 @@
 use std::fmt;
 use std::mem::replace;
 
-use crate::{Form, Row, Value};
+use crate::{Form, Row};
 
 /// The most columns of a file or table, including nested ones.
 pub const COLUMNS_MAX: usize = 1000;
@@ -170,7 +170,7 @@ pub fn is_equal_without_case(left: &str, right: &str) -> bool {
 }
 
 /// A column or a field.
-pub(crate) trait Named {
+pub trait Named {
     fn name(&self) -> &str;
 }
 
@@ -194,18 +194,21 @@ pub(crate) fn position_of(items: &[impl Named], name: &str, ignores_case: bool) 
     }
 }
 
-/// The column of each field, out of `count`. No two fields get the same one, and the exact name has priority.
+/// The column of each field, out of `count`. No two fields get the same one. The exact name has priority, and then a
+/// field that is not null.
 pub fn match_fields(
     row: &Row<'_>,
     count: usize,
     mut exact: impl FnMut(&str) -> Option<usize>,
-    similar: impl Fn(&str, &Value<'_>) -> Option<usize>,
+    similar: impl Fn(&str) -> Option<usize>,
 ) -> Vec<Option<usize>> {
     let mut is_taken = vec![false; count];
     let mut take = |at: &usize| !replace(&mut is_taken[*at], true);
     let mut columns: Vec<_> = row.iter().map(|(name, _)| exact(name).filter(&mut take)).collect();
-    for (column, (name, value)) in columns.iter_mut().zip(row).filter(|(column, _)| column.is_none()) {
-        *column = similar(name, value).filter(&mut take);
+    for is_null in [false, true] {
+        for (column, (name, _)) in columns.iter_mut().zip(row).filter(|(_, it)| it.1.is_null() == is_null) {
+            *column = column.or_else(|| similar(name).filter(&mut take));
+        }
     }
     columns
 }

@@ -4,7 +4,7 @@ use crate::RowError;
 
 /// The path and the reason. The box keeps results small.
 #[derive(Debug)]
-pub(crate) struct Fault(Box<(String, String)>);
+pub struct Fault(Box<(String, String)>);
 
 /// Shortens a name from a record and escapes its control characters.
 pub(crate) fn shown(name: &str) -> String {
@@ -14,12 +14,12 @@ pub(crate) fn shown(name: &str) -> String {
 
 impl Fault {
     #[cold]
-    pub(crate) fn new(reason: impl Into<String>) -> Fault {
+    pub fn new(reason: impl Into<String>) -> Fault {
         Fault(Box::new((String::new(), reason.into())))
     }
 
     #[cold]
-    pub(crate) fn in_field(mut self, name: &str) -> Fault {
+    pub fn in_field(mut self, name: &str) -> Fault {
         self.0.0.insert_str(0, &format!(".{}", shown(name)));
         self
     }

@@ -4,6 +4,29 @@ use std::borrow::Cow;
 
 use crate::{Column, Row, Value};
 
+/// How the columns of an existing table may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    None,
+    /// Like `None`, but the fields that have no column are dropped.
+    Ignore,
+    /// New columns, also in structs.
+    Add,
+    /// Also wider types, such as long for int.
+    AddAndWiden,
+}
+
+impl Growth {
+    pub fn adds(self) -> bool {
+        matches!(self, Growth::Add | Growth::AddAndWiden)
+    }
+
+    /// For columns that cannot change.
+    pub fn fixed(self) -> Growth {
+        if self.adds() { Growth::None } else { self }
+    }
+}
+
 /// The choices of a delivery. The default rejects every row that does not fit exactly.
 #[derive(Clone, Debug, Default)]
 pub struct Fitting {
@@ -45,7 +68,7 @@ pub struct Rules<'a> {
     pub declared: &'a [Column],
     /// These fields are never rounded or moved to the overflow column.
     pub key: &'a [String],
-    /// The names that Iceberg keeps for itself. With any, a name `a.b` also conflicts with a nested column `a`.
+    /// The names that the destination keeps for itself. With any, a name `a.b` also conflicts with a nested column `a`.
     pub reserved: &'a [&'a str],
 }
 

@@ -15,18 +15,21 @@ mod number;
 mod packed;
 mod parquet_file;
 mod path;
+mod planner;
 mod projection;
+mod store;
 #[cfg(test)]
 mod tests;
 mod typed;
 mod value;
 
 pub use column::{
-    COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case, match_fields,
+    COLUMNS_MAX, Column, NAME_BYTES_MAX, Named, Type, assign_ids, is_equal_without_case, match_fields,
 };
-pub use columns::{Columns, Growth, Guess};
+pub use columns::{Columns, Guess};
 pub use declarations::Declarations;
-pub use fitting::{Fitting, Overflow, Rules, joined};
+pub use fault::Fault;
+pub use fitting::{Fitting, Growth, Overflow, Rules, joined};
 pub use form::{Form, keep_forms};
 pub use jq::{Expression, OUTPUTS_MAX};
 pub use json_parser::parse_json;
@@ -37,6 +40,8 @@ pub use parquet_file::{
     Compression, ParquetError, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Statistics,
 };
 pub use path::Path;
+pub use planner::{Planner, Rest};
 pub use projection::Projection;
+pub use store::Store;
 pub use typed::{ConnectSchema, ConnectType, Mapping, SchemaDecoder};
 pub use value::{Row, RowError, Value, drop_row, field};

@@ -87,6 +87,10 @@ impl<'a> Value<'a> {
         matches!(self, Value::Null)
     }
 
+    pub fn is_nested(&self) -> bool {
+        matches!(self, Value::List(_) | Value::Map(_) | Value::Struct(_))
+    }
+
     /// The type of a new column for it. None if it is null or nested, or has too many digits.
     pub fn primitive_type(&self) -> Option<Type> {
         let widest = |scale| Type::Decimal { precision: PRECISION_MAX, scale };

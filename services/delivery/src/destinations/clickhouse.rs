@@ -26,7 +26,7 @@ use super::endpoint::{self, Endpoint};
 use super::keyed::{Age, Mark};
 use super::payload::batch_id;
 use super::rejections::Rejections;
-use super::tables::planner::Layout;
+use super::tables::layout::Layout;
 use super::tables::{self, PLANS_MAX, Rules};
 use crate::batch::Batch;
 use crate::changes::{self, Change, Mode};

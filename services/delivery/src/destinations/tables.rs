@@ -5,19 +5,20 @@
 
 pub(super) mod cell;
 pub(super) mod digits;
-pub(super) mod planner;
+pub(super) mod layout;
 pub(super) mod search;
+mod sql_store;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use rows::{Column, Fitting, Overflow, Row, RowError, Type, Value};
+use rows::{Column, Fault, Fitting, Growth, Named, Overflow, Row, RowError, Type, Value};
 
 use crate::batch::{Decoder, Record};
 use crate::changes::{Change, Changes, Mode, Position};
 use crate::destination::Failure;
 use crate::options::{Choice, Options, SettingError, settings};
-use cell::{Cell, Kind};
+use cell::{Cell, Converted, Kind};
 
 /// Only a table with this comment gets an overflow column.
 pub(super) const TABLE_COMMENT: &str = "Created by Weir";
@@ -28,25 +29,15 @@ pub(super) const PLANS_MAX: usize = 8;
 /// For a key with 38 digits, a sign and a point.
 const NUMBER_BYTES_MAX: usize = 40;
 
-/// The setting `schema.evolution`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evolution {
-    Widen,
-    Add,
-    None,
-    /// Drops the fields that have no column.
-    Ignore,
-}
-
-const EVOLUTIONS: &[(&str, Evolution)] = &[
-    ("widen", Evolution::Widen),
-    ("add", Evolution::Add),
-    ("none", Evolution::None),
-    ("ignore", Evolution::Ignore),
+const EVOLUTIONS: &[(&str, Growth)] = &[
+    ("widen", Growth::AddAndWiden),
+    ("add", Growth::Add),
+    ("none", Growth::None),
+    ("ignore", Growth::Ignore),
 ];
 
 settings! { SETTINGS;
-    EVOLUTION: Choice<Evolution> = Choice(EVOLUTIONS), "schema.evolution" = "widen", Output,
+    EVOLUTION: Choice<Growth> = Choice(EVOLUTIONS), "schema.evolution" = "widen", Output,
         "`widen` adds and widens columns, `add` only adds them, and `none` does neither. `ignore` also drops the fields \
          that have no column.";
 }
@@ -55,7 +46,7 @@ settings! { SETTINGS;
 #[derive(Clone)]
 pub(super) struct Rules {
     pub(super) changes: Changes,
-    pub(super) evolution: Evolution,
+    pub(super) growth: Growth,
     pub(super) fitting: Fitting,
     pub(super) has_new_defaults: bool,
 }
@@ -66,7 +57,7 @@ impl Rules {
             // It reads `mode` before `Changes` takes it.
             fitting: crate::fitting::read(options)?,
             changes: Changes::new(options)?,
-            evolution: options.get(&EVOLUTION)?,
+            growth: options.get(&EVOLUTION)?,
             has_new_defaults: options.has_new_defaults(),
         })
     }
@@ -130,12 +121,7 @@ pub(super) trait Dialect: Sync {
 
     fn kind(&self, sql_type: &str) -> Kind;
 
-    fn cell<'r>(
-        &self,
-        column: &TableColumn,
-        value: &'r Value<'_>,
-        reading: Reading,
-    ) -> Result<Cell<'r>, &'static str> {
+    fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
         column.kind.cell(value, reading.rounds)
     }
 
@@ -242,15 +228,12 @@ impl Table {
         self.positions.get(name).copied()
     }
 
-    fn position_without_case(&self, name: &str) -> Option<usize> {
-        self.lower_positions.get(&name.to_lowercase()).copied()
-    }
-
     /// The column with this name, or else one that differs in case, if the rules allow it.
     pub(super) fn find(&self, rules: &Rules, name: &str) -> Option<usize> {
         let is_allowed =
             |at: &usize| rules.fitting.ignores_case || !rules.has_new_defaults && !self.columns[*at].is_added;
-        self.position(name).or_else(|| self.position_without_case(name).filter(is_allowed))
+        self.position(name)
+            .or_else(|| self.lower_positions.get(&name.to_lowercase()).copied().filter(is_allowed))
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -261,17 +244,12 @@ impl Table {
         self.key.contains(&self.columns[at].name)
     }
 
-    fn targets(&self, dialect: &dyn Dialect, rules: &Rules, row: &Row<'_>) -> Vec<Option<usize>> {
-        let similar = |name: &str, _: &Value<'_>| self.find(rules, &dialect.column_name(name));
-        rows::match_fields(row, self.columns.len(), |name| self.position(name), similar)
-    }
-
     /// The column for the fields of a record that do not fit.
     pub(super) fn overflow(&self, dialect: &dyn Dialect, rules: &Rules) -> Option<usize> {
         self.find(rules, &dialect.column_name(rules.fitting.overflow.as_ref()?))
     }
 
-    /// One entry for each column. It is None if the row lacks the field. A `Planner` must have accepted the row.
+    /// One entry for each column. It is None if the row lacks the field. A `Layout` must have accepted the row.
     pub(super) fn cells<'r>(
         &self,
         dialect: &dyn Dialect,
@@ -283,9 +261,11 @@ impl Table {
         let overflow_at = self.overflow(dialect, rules);
         let mut overflow = Overflow::default();
         let reading = Reading { rounds: rules.fitting.rounds, has_schema };
-        for ((name, value), target) in row.iter().zip(self.targets(dialect, rules, row)) {
+        let similar = |name: &str| self.find(rules, &dialect.column_name(name));
+        let targets = rows::match_fields(row, self.columns.len(), |name| self.position(name), similar);
+        for ((name, value), target) in row.iter().zip(targets) {
             let Some(at) = target.filter(|_| target != overflow_at) else {
-                if !value.is_null() && rules.evolution != Evolution::Ignore {
+                if !value.is_null() && rules.growth != Growth::Ignore {
                     overflow.push(name.clone(), value.clone());
                 }
                 continue;
@@ -293,7 +273,9 @@ impl Table {
             let column = &self.columns[at];
             cells[at] = match self.cell(dialect, rules, column, value, reading) {
                 Ok(cell) => Some(cell),
-                Err(error) if overflow_at.is_none() || self.is_key(at) => return Err(error),
+                Err(why) if overflow_at.is_none() || self.is_key(at) => {
+                    return Err(column.misfit(why).in_field(name).into());
+                }
                 Err(_) => {
                     overflow.push(column.name.clone().into(), value.clone());
                     let rounded =
@@ -303,7 +285,9 @@ impl Table {
             };
         }
         if let Some(at) = overflow_at.filter(|_| !overflow.is_empty()) {
-            cells[at] = Some(self.columns[at].overflow_cell(dialect, overflow)?);
+            let (column, value) = (&self.columns[at], overflow.into_value());
+            let cell = self.cell(dialect, rules, column, &value, reading);
+            cells[at] = Some(cell.map_err(|why| column.misfit(why).in_field(&column.name))?.into_owned());
         }
         Ok(cells)
     }
@@ -316,45 +300,50 @@ impl Table {
         column: &TableColumn,
         value: &'r Value<'_>,
         mut reading: Reading,
-    ) -> Result<Cell<'r>, RowError> {
+    ) -> Converted<Cell<'r>> {
         let is_key = || self.key.contains(&column.name);
-        if column.kind == Kind::Generated && (rules.is_debezium() || rules.evolution == Evolution::Ignore) {
+        if column.kind == Kind::Generated && (rules.is_debezium() || rules.growth == Growth::Ignore) {
             return Ok(Cell::Null);
         }
         // Rounding would merge different keys.
         reading.rounds = reading.rounds && !is_key();
-        let cell = dialect.cell(column, value, reading).map_err(|why| column.misfit(why))?;
+        let cell = dialect.cell(column, value, reading)?;
         let is_converted = match (column.kind.without_null(), value) {
             (Kind::Integer { .. } | Kind::Decimal(_) | Kind::Float | Kind::Double, Value::String(text)) => {
                 if column.is_added && !cell.is_written_as(text) {
-                    return Err(column.misfit(cell::CHANGED_TEXT));
+                    return Err(cell::CHANGED_TEXT);
                 }
                 true
+            }
+            (Kind::Text { .. }, _)
+                if rules
+                    .fitting
+                    .overflow
+                    .as_ref()
+                    .is_some_and(|it| it.eq_ignore_ascii_case(&column.name)) =>
+            {
+                false
             }
             (Kind::Text { .. }, _) => !matches!(value, Value::String(_) | Value::Null),
             _ => false,
         };
         let is_typed = reading.has_schema || rules.is_debezium();
         if is_converted && rules.has_new_defaults && !rules.fitting.converts && !is_typed && !is_key() {
-            return Err(column.misfit("it has another type, and types.convert=false"));
+            return Err("it has another type, and types.convert=false");
         }
         Ok(cell)
     }
 }
 
 impl TableColumn {
-    fn misfit(&self, why: &str) -> RowError {
-        field_error(&self.name, &format!("does not fit its column ({}): {why}", self.sql_type))
+    fn misfit(&self, why: &str) -> Fault {
+        Fault::new(format!("the value does not fit its column ({}): {why}", self.sql_type))
     }
+}
 
-    fn overflow_cell(
-        &self,
-        dialect: &dyn Dialect,
-        overflow: Overflow<'_>,
-    ) -> Result<Cell<'static>, RowError> {
-        let value = overflow.into_value();
-        let cell = dialect.cell(self, &value, Reading { rounds: false, has_schema: false });
-        cell.map(Cell::into_owned).map_err(|why| self.misfit(why))
+impl Named for TableColumn {
+    fn name(&self) -> &str {
+        &self.name
     }
 }
 

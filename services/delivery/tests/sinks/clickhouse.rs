@@ -131,6 +131,19 @@ async fn a_repeated_batch_is_stored_once_without_its_bad_rows() {
 }
 
 #[tokio::test]
+async fn the_overflow_column_does_not_replace_a_rejected_null_with_a_default() {
+    let Some(server) = Server::start() else { return };
+    server.execute(
+        "CREATE TABLE own (n Int64, _overflow String) ENGINE = MergeTree ORDER BY tuple() \
+         SETTINGS non_replicated_deduplication_window = 100",
+    );
+    let batch = batch_of(0, 0, &[r#"{"n":1}"#, r#"{"n":null}"#]);
+    let rejections = server.open_with("own", &[("nulls", "reject")]).write(&batch).await.unwrap();
+    assert_eq!(indexes(&rejections), [1]);
+    assert_eq!(server.sql("SELECT n FROM own"), "1\n");
+}
+
+#[tokio::test]
 async fn rows_on_which_a_key_or_an_index_fails_are_rejected() {
     let Some(server) = Server::start() else { return };
     let table = "CREATE TABLE own (p String, s String, x String, INDEX i toUInt8(x) TYPE minmax) ENGINE = MergeTree \

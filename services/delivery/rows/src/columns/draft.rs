@@ -6,9 +6,9 @@ use crate::number::{DOUBLE_INTEGER_MAX, is_short};
 use crate::{Column, Row, Type, Value};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Draft {
+pub(crate) struct Draft {
     pub(super) name: String,
-    id: Option<i32>,
+    pub(super) id: Option<i32>,
     pub(super) is_fixed: bool,
     /// A schema has given it its type.
     pub(super) is_declared: bool,

@@ -5,9 +5,9 @@
 //!
 //! **Invariant:** a replacement holds exactly those earlier values that the guessed type has held.
 
-use super::Columns;
-use super::change::Change;
 use super::draft::{Draft, Shape};
+use super::nested_store::converted;
+use super::{Change, Columns};
 use crate::number::DOUBLE_INTEGER_MAX;
 use crate::{Column, Type, Value};
 
@@ -90,7 +90,7 @@ impl Change<'_> {
                 draft.shape = Shape::Struct;
             }
             (Guess::EmptyObjects, _) => draft.guess = None,
-            (Guess::Integers, _) => match self.converted(value, &Type::Long) {
+            (Guess::Integers, _) => match converted(value, &Type::Long, &self.rules) {
                 Some(long) if !guess.holds(&long) => draft.guess = None,
                 Some(_) if Shape::of_value(value) != Shape::Primitive(Type::Double) => return,
                 _ if self.fits_double(value) => {
@@ -104,7 +104,7 @@ impl Change<'_> {
 
     fn fits_double(&self, value: &Value<'_>) -> bool {
         let may_round = self.rules.rounds || self.rules.overflow.is_some();
-        self.converted(value, &Type::Double).is_some()
+        converted(value, &Type::Double, &self.rules).is_some()
             || (may_round && value.rounded(&Type::Double).is_some())
     }
 }

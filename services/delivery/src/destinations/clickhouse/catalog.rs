@@ -8,9 +8,7 @@ use super::types::{DELETED, POSITION, Types, VERSION, arguments, quoted};
 use crate::destination::Failure;
 use crate::destinations::keyed::Mark;
 use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{
-    COLUMN_COMMENT, Dialect, Evolution, Rules, TABLE_COMMENT, Table, TableColumn,
-};
+use crate::destinations::tables::{COLUMN_COMMENT, Dialect, Rules, TABLE_COMMENT, Table, TableColumn};
 
 /// The least number of parts whose tokens a table must remember.
 const WINDOW_MIN: u64 = 100;
@@ -193,8 +191,7 @@ impl ClickHouse {
         {
             return Err(self.not_for_upserts());
         }
-        if self.lacks_positions(stored) && matches!(self.rules.evolution, Evolution::None | Evolution::Ignore)
-        {
+        if self.lacks_positions(stored) && !self.rules.growth.adds() {
             return Err(Failure::Refused(format!(
                 "{} needs the column {POSITION} String: add it, or set order.check=false",
                 self.name

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::CollectMap;
-use rows::{Row, Value};
+use rows::{Growth, Row, Value};
 
-use crate::destinations::tables::{Evolution, Rules, Table};
+use crate::destinations::tables::{Rules, Table};
 
 /// The most values in the arrays of one field. An item gets a value for each member, also for those that it lacks.
 const VALUES_MAX: usize = 500_000;
@@ -75,7 +75,7 @@ impl Nesting<'_> {
                     .and_then(|at| arrays.get_mut(&at))
                 {
                     Some(array) if array[number].is_null() => array[number] = value.clone(),
-                    None if self.rules.evolution == Evolution::Ignore => {}
+                    None if self.rules.growth == Growth::Ignore => {}
                     _ => return None,
                 }
             }

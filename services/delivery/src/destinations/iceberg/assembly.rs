@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use iceberg::{Partition, Place, Table};
 use protocol::CollectMap;
-use rows::{Column, Growth, Row, RowError, Value};
+use rows::{Column, Row, RowError, Value};
 
 use super::files::{FILE_BYTES_MAX, Files};
 use super::history::{Draft, Source};
@@ -33,8 +33,7 @@ pub(super) async fn write(
     selection: &Selection,
     files: &mut Files<'_>,
 ) -> Result<Vec<Rejection>, Failure> {
-    let shape =
-        Shape::new(target.settings, target.base, &selection.schema, &target.key_columns, Growth::None);
+    let shape = target.fixed_shape(&selection.schema);
     let mut assembly = Assembly { target, selection, shape, stored: BTreeMap::new(), rejections: Vec::new() };
     let waiting = selection.rows.iter().filter_map(|it| Some((it.place()?, it))).collect_map();
     let mut ready: Vec<_> = selection.rows.iter().filter(|it| it.place().is_none()).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use iceberg::{NewTable, TimeTypes};
-use rows::{Column, Growth, Row, RowError, Value};
+use rows::{Column, Row, RowError, Value};
 
 use super::origin::with_origin_columns;
 use super::settings::Settings;
@@ -85,7 +85,7 @@ impl<'a> Creation<'a> {
 /// Whether the key of a delete has the types of later keys, and the table can get all else later.
 fn can_start_with_key(settings: &Settings) -> bool {
     (settings.changes.key_fields().is_empty() || settings.changes.mode() == Mode::Debezium)
-        && settings.growth != Growth::None
+        && settings.growth.adds()
         && settings.partition_by.roots().next().is_none()
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use iceberg::{Guesses, Metadata, Partition, Schema, Spec, Table};
 use protocol::CollectMap;
-use rows::{Column, Growth, Row, RowError};
+use rows::{Column, Row, RowError};
 
 use super::creation::EarlyDeletes;
 use super::history::{Draft, Effects, History, Source};
@@ -35,7 +35,7 @@ impl<'a> Target<'a> {
         base: &'a Metadata,
     ) -> Result<Target<'a>, Failure> {
         let mut schema = base.schema()?;
-        if settings.growth != Growth::None {
+        if settings.growth.adds() {
             schema = schema.with_columns(with_origin_columns(schema.columns.clone()));
         }
         Ok(Target {
@@ -54,13 +54,17 @@ impl<'a> Target<'a> {
         Shape::new(self.settings, self.base, &self.schema, &self.key_columns, self.settings.growth)
     }
 
+    pub(super) fn fixed_shape(&self, schema: &Schema) -> Shape<'a> {
+        Shape::new(self.settings, self.base, schema, &self.key_columns, self.settings.growth.fixed())
+    }
+
     pub(super) fn change(&self, index: usize) -> Result<Change<'a>, RowError> {
         self.settings.changes.change(&*self.batch.decoder, &self.batch.records[index])
     }
 
     /// For a batch that the table already has.
     pub(super) async fn note_overflows(&self) {
-        let mut shape = Shape::new(self.settings, self.base, &self.schema, &self.key_columns, Growth::None);
+        let mut shape = self.fixed_shape(&self.schema);
         for index in 0..self.batch.records.len() {
             share_thread(index).await;
             if let Ok(Change::Append { mut row, columns } | Change::Upsert { mut row, columns, .. }) =

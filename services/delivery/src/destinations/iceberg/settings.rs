@@ -8,7 +8,6 @@ use rows::{Column, Fitting, Growth, Type};
 use super::inference::Inference;
 use crate::changes::{Changes, Mode};
 use crate::destination::Failure;
-use crate::destinations::tables::Evolution;
 use crate::options::{Choice, Flag, Number, Options, Pairs, SettingError, Text, settings};
 
 settings! { SETTINGS;
@@ -19,8 +18,8 @@ settings! { SETTINGS;
     PROPERTIES: Pairs = Pairs, "table.properties", Operation, "The properties of a new table.";
     IDENTIFIER_FIELDS: Flag = Flag, "table.identifier.fields" = "true", Operation,
         "Whether the schema of a new table names the key. Unity Catalog needs `false`.";
-    EVOLUTION: Choice<Evolution> =
-        Choice(&[("true", Evolution::Widen), ("false", Evolution::None), ("ignore", Evolution::Ignore)]),
+    EVOLUTION: Choice<Growth> =
+        Choice(&[("true", Growth::AddAndWiden), ("false", Growth::None), ("ignore", Growth::Ignore)]),
         "schema.evolution" = "true", Output,
         "Adds columns, and widens int, float and decimal. `ignore` drops the fields that have no column.";
     REWRITES: Flag = Flag, "schema.rewrite", Output,
@@ -46,7 +45,6 @@ pub(super) struct Settings {
     pub(super) properties: BTreeMap<String, String>,
     pub(super) has_identifier_fields: bool,
     pub(super) growth: Growth,
-    pub(super) drops_unknown_fields: bool,
     pub(super) decodes_types: bool,
     pub(super) rewrites: bool,
     /// A new column gets its type from its first record, and not from its first batch.
@@ -82,11 +80,11 @@ impl Settings {
                 "must not set weir.*, or another format-version than 2",
             ));
         }
-        let evolution = options.get(&EVOLUTION)?;
+        let growth = options.get(&EVOLUTION)?;
         let fitting = crate::fitting::read(options)?;
         let changes = Changes::new(options)?;
         let rewrites = options.find(&REWRITES)?;
-        let settles_types = options.has_new_defaults() && evolution == Evolution::Widen;
+        let settles_types = options.has_new_defaults() && growth.adds();
         Ok(Settings {
             settles_types,
             creates_from_one_record: options.has_new_defaults(),
@@ -97,8 +95,7 @@ impl Settings {
             partition_by,
             properties,
             has_identifier_fields: options.get(&IDENTIFIER_FIELDS)?,
-            drops_unknown_fields: evolution == Evolution::Ignore,
-            growth: if evolution == Evolution::Widen { Growth::AddAndWiden } else { Growth::None },
+            growth,
             decodes_types: options.get(&DECODES)?,
             copies_on_write: options.get(&COPIES)?,
             maintenance,

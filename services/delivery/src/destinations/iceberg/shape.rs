@@ -68,7 +68,7 @@ impl<'a> Shape<'a> {
         let free = base.partition_names().chain(iceberg::RESERVED).filter(|name| !has_column(name));
         let key: Vec<_> = key.iter().map(|it| it.name.clone()).collect();
         let pinned = base.pinned_paths(schema);
-        let mut inference = if base.is_own() && growth != Growth::None {
+        let mut inference = if base.is_own() && growth.adds() {
             settings.inference(base.guesses(), pinned.iter().map(|path| path.join(".")))
         } else {
             Inference::default()
@@ -180,7 +180,7 @@ impl<'a> Shape<'a> {
 
     fn may_become(&self, new: &Column) -> bool {
         let is_usable = !self.key.contains(&new.name) || !matches!(new.kind, Type::Double | Type::Json);
-        is_usable && self.growth != Growth::None && !self.pinned.contains(&new.name)
+        is_usable && self.growth.adds() && !self.pinned.contains(&new.name)
     }
 
     fn declared_type(&self, column: &Column) -> Option<&Type> {
@@ -248,9 +248,6 @@ impl<'a> Shape<'a> {
         has_schema: bool,
         accept: impl FnOnce(&Row<'_>) -> Result<T, RowError>,
     ) -> Result<T, RowError> {
-        if self.settings.drops_unknown_fields && self.base.is_some() {
-            self.drop_unknown_fields(row, &self.columns);
-        }
         self.settings.decode_row(row, &self.columns);
         if self.key == [WHOLE_KEY] {
             match_whole_key(row, &self.columns);
@@ -259,6 +256,7 @@ impl<'a> Shape<'a> {
         rules.overflow = rules.overflow.filter(|_| self.may_overflow);
         match rules.overflow {
             Some(_) => rules.reserved = &self.reserved,
+            None if self.growth == Growth::Ignore => {}
             None => check_reserved(row)?,
         }
         let fitted = self.drafts.fit(row, schema, &rules);
@@ -285,36 +283,6 @@ impl<'a> Shape<'a> {
         if self.inference.count(record) {
             self.inference.collect(&mut self.drafts, &self.key);
             self.last_valid = self.drafts.clone();
-        }
-    }
-
-    fn drop_unknown_fields(&self, row: &mut Row<'_>, columns: &[Column]) {
-        // The fields of most rows have the order of the columns.
-        let mut next = 0;
-        row.retain_mut(|(name, value)| {
-            let mut candidates = (next..columns.len()).chain(0..next);
-            let Some(at) = candidates.find(|at| self.settings.is_same_name(&columns[*at].name, name)) else {
-                return false;
-            };
-            next = at + 1;
-            self.drop_nested_fields(value, &columns[at].kind);
-            true
-        });
-    }
-
-    fn drop_nested_fields(&self, value: &mut Value<'_>, kind: &Type) {
-        match (value, kind) {
-            (Value::Struct(row), Type::Struct(columns)) => self.drop_unknown_fields(row, columns),
-            (Value::List(items), Type::List(element)) => {
-                items.iter_mut().for_each(|it| self.drop_nested_fields(it, &element.kind))
-            }
-            (Value::Struct(entries), Type::Map(pair)) => {
-                entries.iter_mut().for_each(|it| self.drop_nested_fields(&mut it.1, &pair[1].kind))
-            }
-            (Value::Map(entries), Type::Map(pair)) => {
-                entries.iter_mut().for_each(|it| self.drop_nested_fields(&mut it.1, &pair[1].kind))
-            }
-            _ => {}
         }
     }
 

@@ -12,7 +12,7 @@ use crate::batch::Batch;
 use crate::changes::Mode;
 use crate::destination::{Failure, Rejection};
 use crate::destinations::rejections::Rejections;
-use crate::destinations::tables::planner::Layout;
+use crate::destinations::tables::layout::Layout;
 use crate::destinations::tables::{PLANS_MAX, Table};
 
 impl Postgres {

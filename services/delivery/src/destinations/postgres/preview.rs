@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use host::Host;
+use rows::Growth;
 
 use super::catalog::Catalog;
 use super::connection::Connection;
@@ -13,8 +14,8 @@ use super::types::Product;
 use super::versions::Versions;
 use crate::batch::Batch;
 use crate::destination::{Failure, Forecast, Rejection};
-use crate::destinations::tables::planner::Layout;
-use crate::destinations::tables::{Evolution, Rules, Table};
+use crate::destinations::tables::layout::Layout;
+use crate::destinations::tables::{Rules, Table};
 
 /// How long the transaction may hold locks of rows.
 const TRIAL_TIME: Duration = Duration::from_secs(5);
@@ -80,7 +81,7 @@ async fn testable(catalog: &Catalog, stored: &Table, layout: &Layout, batch: &Ba
     let mut indexes = layout.accepted.clone();
     indexes.retain(|index| layout.truncates.first().is_none_or(|first| index < first));
     if stored.exists() && *stored != layout.table {
-        let rules = Rules { evolution: Evolution::Ignore, ..catalog.rules.clone() };
+        let rules = Rules { growth: Growth::Ignore, ..catalog.rules.clone() };
         let fitting = stored.layout(&catalog.types, &rules, batch).await.accepted;
         indexes.retain(|index| fitting.binary_search(index).is_ok());
     }
