@@ -28,6 +28,11 @@ impl Overflows {
         }
     }
 
+    /// For a destination that plans the whole batch again, with other columns.
+    pub(crate) fn forget_rows(&self) {
+        self.0.lock().rows.clear();
+    }
+
     /// The column has got back the values of all earlier batches.
     pub(crate) fn note_repair(&self, field: &str) {
         self.0.lock().repaired.push(field.to_owned());

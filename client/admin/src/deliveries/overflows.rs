@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Description, is_default};
 
-const POSTGRES_NAME_BYTES_MAX: usize = 63;
+/// That of PostgreSQL, which is below that of ClickHouse.
+const SQL_NAME_BYTES_MAX: usize = 63;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,6 +52,10 @@ fn is_quotable(text: &str) -> bool {
     !text.contains(|c: char| c.is_control() || "'`".contains(c))
 }
 
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
 fn has_word(text: &str, word: &str) -> bool {
     text.split(|c: char| !c.is_alphanumeric() && c != '_')
         .any(|it| !it.is_empty() && it.eq_ignore_ascii_case(word))
@@ -74,33 +79,53 @@ impl Description {
         by_table.into_iter().map(problem).collect()
     }
 
-    /// The statements for the fields of one table. None if they cannot show the names as they are.
-    fn postgres_repair(&self, fields: &[&OverflowedField]) -> Option<String> {
-        let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+    /// The quoted names of the table and its overflow column. None if statements cannot show all names as they are.
+    fn sql_names(&self, outer_setting: &str, fields: &[&OverflowedField]) -> Option<[String; 2]> {
         // `OverflowedField::table` has only the parts of the name that are not constant.
         let mut computed = fields.first()?.table.split('.');
-        let parts = ["schema", "table"].into_iter().filter_map(|name| self.settings.get(name));
+        let parts = [outer_setting, "table"].into_iter().filter_map(|name| self.settings.get(name));
         let parts = parts.map(|it| if it.contains("!{") { computed.next() } else { Some(it.as_str()) });
         let parts: Vec<_> = parts.collect::<Option<_>>()?;
-        let is_ambiguous = ["schema", "table"].iter().any(|name| self.setting(name).contains('.'));
+        let is_ambiguous = [outer_setting, "table"].iter().any(|name| self.setting(name).contains('.'));
         let table = parts.into_iter().map(quoted).collect::<Vec<_>>().join(".");
         let overflow = quoted(self.settings.get("overflow.column").map_or("_overflow", |it| it.trim()));
-        let names: Vec<_> = fields.iter().map(|it| it.field.as_str()).collect();
-        let can_be_column = |name: &&str| (1..=POSTGRES_NAME_BYTES_MAX).contains(&name.len());
-        let is_shown = names.iter().copied().chain([&*table, &*overflow]).all(is_quotable);
-        if is_ambiguous || !is_shown || !names.iter().all(can_be_column) {
-            return None;
-        }
-        let add = |name: &&str| format!("ADD IF NOT EXISTS {} jsonb", quoted(name));
-        let alter = |name: &&str| {
-            let column = quoted(name);
-            format!(
-                "ALTER {column} TYPE jsonb USING coalesce({overflow}::jsonb -> '{name}', to_jsonb({column}))"
-            )
+        let names = || fields.iter().map(|it| it.field.as_str());
+        let can_be_column = |name: &str| (1..=SQL_NAME_BYTES_MAX).contains(&name.len());
+        let is_shown = names().chain([&*table, &*overflow]).all(|it| is_quotable(it) && !it.contains('\\'));
+        (!is_ambiguous && is_shown && names().all(can_be_column)).then_some([table, overflow])
+    }
+
+    /// The statements for the fields of one table.
+    fn sql_repair(&self, fields: &[&OverflowedField]) -> Option<String> {
+        let each = |part: &dyn Fn(&str, &str) -> String| {
+            fields.iter().map(|it| part(&it.field, &quoted(&it.field))).collect::<Vec<_>>().join(", ")
         };
-        let added = names.iter().map(add).collect::<Vec<_>>().join(", ");
-        let altered = names.iter().map(alter).collect::<Vec<_>>().join(", ");
-        Some(format!("ALTER TABLE {table} {added}; ALTER TABLE {table} {altered}"))
+        if self.setting("to").starts_with("clickhouse") {
+            let [table, overflow] = self.sql_names("database", fields)?;
+            let added = each(&|_, column| format!("ADD COLUMN IF NOT EXISTS {column} Nullable(String)"));
+            let changed = each(&|_, column| format!("MODIFY COLUMN {column} Nullable(String)"));
+            let copied = each(&|name, column| {
+                format!(
+                    "{column} = if(JSONHas({overflow}, '{name}'), JSONExtractString({overflow}, '{name}'), {column})"
+                )
+            });
+            return Some(format!(
+                "as text in their columns, run `ALTER TABLE {table} {added}; ALTER TABLE {table} {changed}; \
+                 ALTER TABLE {table} UPDATE {copied} WHERE notEmpty({overflow})`"
+            ));
+        }
+        let [table, overflow] =
+            self.sql_names("schema", fields).filter(|_| self.setting("to").starts_with("postgres"))?;
+        let added = each(&|_, column| format!("ADD IF NOT EXISTS {column} jsonb"));
+        let changed = each(&|name, column| {
+            format!(
+                "ALTER {column} DROP DEFAULT, \
+                 ALTER {column} TYPE jsonb USING coalesce({overflow}::jsonb -> '{name}', to_jsonb({column}))"
+            )
+        });
+        Some(format!(
+            "as JSON in their columns, run `ALTER TABLE {table} {added}; ALTER TABLE {table} {changed}`"
+        ))
     }
 
     fn repair(&self, fields: &[&OverflowedField]) -> String {
@@ -109,10 +134,8 @@ impl Description {
             if self.waiting_dead_letters > 0 { ", which also dismisses the dead letters" } else { "" };
         let dismiss = format!("`weir delivery dismiss {name}`{warning}");
         let to = self.setting("to");
-        if let Some(statements) = self.postgres_repair(fields).filter(|_| to.starts_with("postgres")) {
-            return format!(
-                "to store all values as JSON in their columns, run `{statements}`; then run {dismiss}"
-            );
+        if let Some(action) = self.sql_repair(fields) {
+            return format!("to store all values {action}; then run {dismiss}");
         }
         if ["postgres", "redshift", "clickhouse"].iter().any(|kind| to.starts_with(kind)) {
             return format!(
@@ -144,10 +167,14 @@ impl Description {
         } else {
             format!("run `{alter} --set '{setting}={present}, {types}'`")
         };
-        match is_table {
-            true => format!("to rewrite the columns with all values, {action}; to accept it, run {dismiss}"),
+        let has_other_tables = ["to", "table"].iter().any(|it| self.setting(it).contains("!{field"));
+        let columns =
+            if has_other_tables { "these columns in all tables of the topic" } else { "the columns" };
+        let repair = match is_table {
+            true => format!("to rewrite {columns} with all values, {action}; to accept it, run {dismiss}"),
             false => format!("to change the columns of later files, {action}; then run {dismiss}"),
-        }
+        };
+        format!("{repair}. A field that cannot have a column, such as E beside e, needs another name from jq")
     }
 }
 
@@ -170,7 +197,7 @@ mod tests {
             overflowed_fields: vec![field("a", 1), field("$(b) c", 2), field("'\n", 3), field("", 4)],
             ..Description::default()
         };
-        let expected = r#"values of carts are in the overflow column: "a" in 1 row, "$(b) c" in 2 rows, "'\n" in 3 rows, other fields (4 values); to rewrite the columns with all values, run `weir delivery alter d --set schema.rewrite=true --set 'column.types.shop.carts=a:json, "$(b) c":json'`; to accept it, run `weir delivery dismiss d`"#;
+        let expected = r#"values of carts are in the overflow column: "a" in 1 row, "$(b) c" in 2 rows, "'\n" in 3 rows, other fields (4 values); to rewrite the columns with all values, run `weir delivery alter d --set schema.rewrite=true --set 'column.types.shop.carts=a:json, "$(b) c":json'`; to accept it, run `weir delivery dismiss d`. A field that cannot have a column, such as E beside e, needs another name from jq"#;
         assert_eq!(description.overflow_problems(), [expected]);
         assert!(description.findings().iter().any(|it| it.kind.row().name == "DeliveryOverflows"));
     }

@@ -127,7 +127,8 @@ impl<'a> Rewrite<'a> {
                 .await?;
             if let Some(name) = rounded.take() {
                 return Err(Error::Refused(format!(
-                    "column.types would round stored values of the column {name:?}; change it, or set rounding=true"
+                    "the new type of the column {name:?} would round stored values; declare it as json in column.types, or set \
+                     rounding=true"
                 )));
             }
             if self.writer.size_bytes() >= FILE_BYTES {

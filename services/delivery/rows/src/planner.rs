@@ -155,10 +155,14 @@ impl<'r, S: Store> Planner<'r, S> {
             }
             let rest = self.fit_field(columns, position, name, value, depth);
             self.rules = rules;
-            overflow.push(name.clone(), rest.map_err(|fault| fault.in_field(name))?);
-            if let Some(at) = position.filter(|at| columns[*at].name() != name) {
-                *name = columns[at].name().to_owned().into();
+            let rest = rest.map_err(|fault| fault.in_field(name))?;
+            if let Some(column) = position.map(|at| columns[at].name())
+                && column != name
+                && rules.overflow != Some(column)
+            {
+                *name = column.to_owned().into();
             }
+            overflow.push(name.clone(), rest);
         }
         Ok(overflow)
     }
@@ -174,7 +178,7 @@ impl<'r, S: Store> Planner<'r, S> {
         let schema = if depth == 0 { self.schema } else { &[] };
         let found = match position {
             Some(at) => self.check_not_reserved(name, depth).map(|()| at),
-            None => match position_of(schema, name, self.rules.ignores_case) {
+            None => match position_of(schema, name, false) {
                 None if value.is_null() => return Ok(Value::Null),
                 field => self.add(columns, name, field.map(|at| &schema[at]), value, depth),
             },

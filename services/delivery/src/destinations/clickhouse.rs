@@ -168,6 +168,7 @@ impl ClickHouse {
         let mut previous = None;
         for _ in 0..PLANS_MAX {
             let stored = self.describe().await?;
+            batch.overflows.forget_rows();
             let layout = stored.table.layout(&stored.types, &self.rules, batch).await;
             if !layout.table.columns.starts_with(&stored.table.columns) {
                 for (old, new) in stored.table.columns.iter().zip(&layout.table.columns) {

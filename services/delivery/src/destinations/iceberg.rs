@@ -119,8 +119,11 @@ impl Destination for Iceberg {
             if !has_types && self.settings.changes.key_fields().is_empty() {
                 return Ok(());
             }
-            let Some(base) = self.table.load().await?.filter(Metadata::is_own) else { return Ok(()) };
+            let Some(base) = self.table.load().await? else { return Ok(()) };
             let schema = base.schema()?;
+            if !base.is_own() {
+                return check_json_columns(&self.settings, &schema);
+            }
             let key = self.settings.key_columns(&base, &schema)?;
             check_key(&base, &schema, &key)?;
             if !has_types {
@@ -154,6 +157,21 @@ impl Destination for Iceberg {
                 _ => Ok(()),
             }
         })
+    }
+}
+
+/// In the table of another program, declarations only convert values, and json converts none.
+fn check_json_columns(settings: &Settings, schema: &Schema) -> Result<(), Failure> {
+    let is_declared = |column: &Column| {
+        let mut declared = settings.fitting.declared.iter();
+        declared.any(|it| it.kind == Type::Json && settings.is_same_name(&column.name, &it.name))
+    };
+    match schema.columns.iter().find(|it| !matches!(it.kind, Type::Json | Type::String) && is_declared(it)) {
+        None => Ok(()),
+        Some(Column { name, kind, .. }) => Err(Failure::Refused(format!(
+            "the column {name:?} has the type {kind}, and Weir replaces columns only in its own tables: set the \
+             table's property weir.created=true, or change the column with a query engine"
+        ))),
     }
 }
 
@@ -269,8 +287,9 @@ impl Iceberg {
             tracing::info!(delivery = self.name, "rewriting an Iceberg table to change the type of a column");
         }
         let Fitting { overflow, rounds, declared, .. } = &self.settings.fitting;
+        let exact = if self.settings.follows_with_rounding() { declared } else { &schema.columns };
         let replacement =
-            Replacement { overflow: overflow.as_deref(), exact: if *rounds { &[] } else { declared } };
+            Replacement { overflow: overflow.as_deref(), exact: if *rounds { &[] } else { exact } };
         Ok(self.table.replace_columns(base, schema, guesses, replacement).await?)
     }
 

@@ -261,6 +261,36 @@ fn a_table_follows_changed_types_wherever_its_batches_end() {
 }
 
 #[test]
+fn a_long_that_becomes_a_double_is_not_rounded_silently() {
+    const NUMBERS: Registry = Registry(
+        Format::Avro,
+        &[
+            r#"{"type":"record","name":"R","fields":[{"name":"id","type":"int"},{"name":"v","type":"long"}]}"#,
+            r#"{"type":"record","name":"R","fields":[{"name":"id","type":"int"},{"name":"v","type":"double"}]}"#,
+        ],
+    );
+    const LARGE: (u8, &str) = (0, r#"{"id":1,"v":9007199254740993}"#);
+    const FRACTION: (u8, &str) = (1, r#"{"id":2,"v":1.5}"#);
+    simulate(1, |_, context| async move {
+        let mut destination = open(&COPY, &context);
+        let batch = NUMBERS.batch(0, &[FRACTION, LARGE]).await;
+        assert_eq!(destination.write(&batch).await, Ok(Vec::new()));
+        assert_eq!(read(&context, &["id", "_overflow"]).await, [r#"1 {"v":9007199254740993}"#, "2 null"]);
+        assert_eq!(batch.overflows.counts(|_| true), [("v".to_owned(), 1)].into());
+    });
+    simulate(1, |_, context| async move {
+        let mut destination = open(&COPY, &context);
+        destination.write(&NUMBERS.batch(0, &[LARGE]).await).await.unwrap();
+        let refusal = destination.write(&NUMBERS.batch(1, &[FRACTION]).await).await.unwrap_err();
+        assert!(refusal.to_string().contains("rounding=true"), "{refusal}");
+        assert_eq!(read(&context, &["v"]).await, ["9007199254740993"]);
+        let mut repaired = open(&[&COPY[..], &[("column.types", "v:json")]].concat(), &context);
+        assert_eq!(repaired.write(&NUMBERS.batch(1, &[FRACTION]).await).await, Ok(Vec::new()));
+        assert_eq!(read(&context, &["v"]).await, ["1.5", "9007199254740993"]);
+    });
+}
+
+#[test]
 fn the_table_of_another_program_is_not_rewritten() {
     simulate(1, |store, context| async move {
         let mut destination = open(&COPY, &context);

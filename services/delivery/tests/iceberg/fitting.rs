@@ -40,6 +40,9 @@ fn the_table_of_another_program_gets_no_overflow_column() {
         assert_eq!(indexes(&destination.write(&one(1, json!({"n": 1.5}))).await.unwrap()), [0]);
         let mut with_column = open(&[NEW, ("overflow.column", "rest")], &context);
         assert_eq!(with_column.write(&one(2, json!({"n": 1.5}))).await, Ok(Vec::new()));
+        let refusal = open(&[NEW, REWRITE, ("column.types", "n:json")], &context).check_declarations().await;
+        assert!(refusal.unwrap_err().to_string().contains("weir.created=true"));
+        open(&[NEW, ("column.types", "n:long, rest:json")], &context).check_declarations().await.unwrap();
     });
 }
 
@@ -153,7 +156,7 @@ fn a_column_that_is_declared_as_json_gets_its_values_back_from_the_overflow_colu
     simulate(1, |_, context| async move {
         let values = [
             r#"{"g":{"k":"a","c":[1.5]},"s":"x","n":1}"#,
-            r#"{"g":{"k":"b","c":[[2.5],1]},"s":[1],"n":"y"}"#,
+            r#"{"g":{"k":"b","C":[[2.5],1]},"S":[1],"n":"y"}"#,
         ];
         write_declared(&[NEW], &context, batch_of(0, 0, &values)).await.unwrap();
         assert_eq!(read(&context, &["g"]).await, [r#"{"k":"a","c":[1.5]}"#, r#"{"k":"b","c":null}"#]);

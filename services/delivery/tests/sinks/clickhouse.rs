@@ -6,6 +6,7 @@ mod upserts;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use admin::deliveries::{Description, OverflowedField};
 use delivery::destination::{Destination, Failure};
 use delivery::destinations::clickhouse;
 
@@ -141,6 +142,47 @@ async fn the_overflow_column_does_not_replace_a_rejected_null_with_a_default() {
     let rejections = server.open_with("own", &[("nulls", "reject")]).write(&batch).await.unwrap();
     assert_eq!(indexes(&rejections), [1]);
     assert_eq!(server.sql("SELECT n FROM own"), "1\n");
+}
+
+#[tokio::test]
+async fn an_enum_without_a_value_gets_its_first_one() {
+    let Some(server) = Server::start() else { return };
+    server.execute(
+        "CREATE TABLE own (n Int64, e Enum8('a' = 1, 'b' = 2)) ENGINE = MergeTree ORDER BY n \
+         SETTINGS non_replicated_deduplication_window = 100",
+    );
+    let batch = batch_of(0, 0, &[r#"{"n":1}"#, r#"{"n":2,"e":null}"#, r#"{"n":3,"e":"b"}"#]);
+    assert_eq!(server.open_with("own", &[]).write(&batch).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT e FROM own ORDER BY n"), "a\na\nb\n");
+}
+
+#[tokio::test]
+async fn the_statements_of_an_overflow_problem_bring_the_values_into_their_columns() {
+    let Some(server) = Server::start() else { return };
+    let texts = [r#"{"id":1,"n":1,"e":1}"#, r#"{"id":2,"n":"x","e":2,"E":3}"#, r#"{"id":3,"N":[1]}"#];
+    let batch = batch_of(0, 0, &texts);
+    assert_eq!(server.open_with("mixed", &[]).write(&batch).await, Ok(vec![]));
+    let field = |(field, rows)| OverflowedField { field, rows, ..OverflowedField::default() };
+    let settings = [("to", "clickhouse+http://db"), ("table", "mixed")];
+    let description = Description {
+        settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        overflowed_fields: batch.overflows.counts(|_| true).into_iter().map(field).collect(),
+        ..Description::default()
+    };
+    for statement in description.overflow_problems()[0].split('`').nth(1).unwrap().split(';') {
+        server.execute(&format!("{statement} SETTINGS mutations_sync = 1"));
+    }
+    assert_eq!(server.sql("SELECT n, e, E FROM mixed ORDER BY id"), "1|1|\\N\nx|2|3\n[1]|\\N|\\N\n");
+}
+
+#[tokio::test]
+async fn a_value_that_a_later_widening_lets_in_is_not_reported() {
+    let Some(server) = Server::start() else { return };
+    let topic = values::Topic::of_unrelated_types();
+    let batch = topic.batch(0, 0..3).await;
+    assert_eq!(server.open_with(&topic.name, &[]).write(&batch).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT v, _overflow FROM unrelated ORDER BY id"), "true|\\N\n7|\\N\na|\\N\n");
+    assert_eq!(batch.overflows.counts(|_| true), [].into());
 }
 
 #[tokio::test]

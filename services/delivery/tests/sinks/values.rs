@@ -125,6 +125,17 @@ impl Topic {
         Topic { name, records, schemas: versions.iter().map(schema).collect(), dice }
     }
 
+    /// A boolean, an int and a string, whose values the caller checks itself.
+    pub(super) fn of_unrelated_types() -> Topic {
+        let null = || Value::Null;
+        let versions: [Version; 3] =
+            [(r#""boolean""#, b"\x01", null), (r#""int""#, b"\x0e", null), (r#""string""#, b"\x02a", null)];
+        let record =
+            |(id, (_, bytes, _)): (u8, &Version)| ([&[0, 0, 0, 0, id + 1, 2 * id], *bytes].concat(), null());
+        let records = (0..).zip(&versions).map(record).collect();
+        Topic { records, ..Topic::of_history("unrelated".to_owned(), &versions, true, Dice(0)) }
+    }
+
     /// `WEIR_SIM_SEEDS` changes the number of seeds.
     pub(super) fn all() -> Vec<Topic> {
         let mut topics = Vec::new();
@@ -149,7 +160,7 @@ impl Topic {
         }
     }
 
-    async fn batch(&self, number: u64, offsets: std::ops::Range<usize>) -> Batch {
+    pub(super) async fn batch(&self, number: u64, offsets: std::ops::Range<usize>) -> Batch {
         let schemas = self.schemas.clone();
         let registry = RegistryClient::local(move |request| {
             let id: usize = request.uri().path().rsplit('/').next().unwrap().parse().unwrap();

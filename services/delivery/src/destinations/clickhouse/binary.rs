@@ -35,8 +35,13 @@ impl Format {
         if self == Format::WithDefaults { &[0] } else { &[] }
     }
 
-    fn write_missing(self, kind: &Kind, out: &mut Vec<u8>) {
-        if self == Format::WithDefaults { out.push(1) } else { write_default(kind, out) }
+    /// Without a `DEFAULT`, the server would store 0 in an enum, which no query can read.
+    fn write_missing(self, column: &TableColumn, out: &mut Vec<u8>) {
+        if self == Format::WithDefaults && column.has_default {
+            return out.push(1);
+        }
+        out.extend(self.before_value());
+        write_default(&column.kind, out);
     }
 }
 
@@ -58,7 +63,7 @@ impl BinaryRow {
             match (&column.kind, cell) {
                 _ if !is_written(column) => {}
                 (_, None) | (Kind::Defaulted(_), Some(Cell::Null)) => {
-                    format.write_missing(&column.kind, &mut row.bytes)
+                    format.write_missing(column, &mut row.bytes)
                 }
                 (kind, Some(cell)) => {
                     row.bytes.extend(format.before_value());
@@ -75,7 +80,7 @@ impl BinaryRow {
         let mut row = BinaryRow::default();
         for (column, value) in columns.iter().zip(values) {
             if is_written(column) && value.is_empty() {
-                format.write_missing(&column.kind, &mut row.bytes);
+                format.write_missing(column, &mut row.bytes);
             } else if is_written(column) {
                 row.bytes.extend(format.before_value());
                 row.bytes.extend(value);

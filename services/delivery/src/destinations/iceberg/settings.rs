@@ -111,6 +111,11 @@ impl Settings {
         Inference::new(guesses, pinned.chain(self.fitting.overflow.clone()).collect())
     }
 
+    /// Whether a change of a schema may round numbers. Debezium's source has rounded them too.
+    pub(super) fn follows_with_rounding(&self) -> bool {
+        self.fitting.rounds || self.changes.mode() == Mode::Debezium
+    }
+
     pub(super) fn is_same_name(&self, column: &str, field: &str) -> bool {
         column == field || self.fitting.ignores_case && rows::is_equal_without_case(column, field)
     }

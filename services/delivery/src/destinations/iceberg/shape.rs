@@ -144,7 +144,11 @@ impl<'a> Shape<'a> {
             if let Some((_, value)) =
                 row.iter_mut().find(|it| self.settings.is_same_name(&column.name, &it.0))
             {
-                iceberg::cast(value, &column.kind);
+                // The planner rounds, and keeps the exact value.
+                let mut cast = value.clone();
+                if !iceberg::cast(&mut cast, &column.kind) || self.settings.follows_with_rounding() {
+                    *value = cast;
+                }
             }
         }
         known.is_none()

@@ -182,12 +182,7 @@ impl Draft<'_> {
         if !row.iter().any(|(name, _)| self.table.find(rules, &dialect.column_name(name)).is_some()) {
             return Err(RowError("the record has no field that a column can store".to_owned()));
         }
-        // The planner has renamed the fields that have a column.
-        let reported = |name: String| match rows::field(row, &name) {
-            Some(_) => dialect.column_name(&name).into_owned(),
-            None => self.column_name(&dialect.column_name(&name)),
-        };
-        self.overflowed = overflowed.into_iter().map(reported).collect();
+        self.overflowed = overflowed.iter().map(|name| dialect.column_name(name).into_owned()).collect();
         self.notes.extend(notes.into_iter().take(NOTES_MAX - self.notes.len()));
         Ok(())
     }

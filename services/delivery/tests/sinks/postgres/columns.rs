@@ -1,9 +1,11 @@
 //! How values reach new and existing tables of a real PostgreSQL.
 
 use admin::deliveries::{Description, OverflowedField};
-
+use delivery::batch::Batch;
+use delivery::decoding::{Decoding, Settings};
 use delivery::destination::Failure;
 use delivery::destinations::postgres;
+use delivery::options::Options;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -323,9 +325,22 @@ async fn the_statements_of_an_overflow_problem_bring_the_values_into_their_colum
         overflowed_fields: batch.overflows.counts(|_| true).into_iter().map(field).collect(),
         ..Description::default()
     };
+    server.sql(r#"ALTER TABLE "Mixed" ALTER n SET DEFAULT 0"#).await;
     server.sql(description.overflow_problems()[0].split('`').nth(1).unwrap()).await;
     let later = batch_of(1, 2, &[r#"{"id":3,"n":[],"E":4}"#]);
     assert_eq!(open(server.port, "Mixed", &[NEW]).write(&later).await, Ok(vec![]));
     let rows = server.sql(r#"SELECT n, e, "E" FROM "Mixed" ORDER BY id"#).await;
     assert_eq!(rows, r#"1|1|-;"x"|2|3;[]|-|4"#);
+}
+
+#[tokio::test]
+async fn a_declaration_leaves_a_field_alone_whose_name_differs_in_case() {
+    let Some(server) = Server::start() else { return };
+    let settings = [NEW, ("column.types", "E:timestamptz(ms)")];
+    let decoding = Settings::new(&mut Options::new(settings)).unwrap();
+    let batch = batch_of(0, 0, &[r#"{"e":"trade","E":1672515782136}"#]);
+    let decoder = Decoding::new("events", decoding, None).decoder(&batch.records).await.unwrap();
+    let batch = Batch { decoder: Box::new(decoder), ..batch };
+    assert_eq!(open(server.port, "trades", &settings).write(&batch).await, Ok(vec![]));
+    assert_eq!(server.sql(r#"SELECT e, pg_typeof("E") FROM trades"#).await, "trade|timestamp with time zone");
 }
