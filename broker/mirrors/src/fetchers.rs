@@ -21,7 +21,7 @@ use replica::partition::Partition;
 use replica::replication::isr_changes::raise_leader_epoch;
 use replica::replication::replica_fetchers::Fetcher;
 use tracing::Instrument;
-use wire::client::{Node, Target, View};
+use wire::client::{Node, Target, TopicView, View};
 
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
@@ -85,9 +85,16 @@ impl SourceFetchers {
     }
 }
 
-/// The leader of a copy's source partition.
-fn source_leader(view: &View, image: &Image, partition: &Partition) -> Result<i32, CopyState> {
-    let waiting = |why: &str| Err(CopyState::Waiting(why.to_owned()));
+fn waiting<T>(why: &str) -> Result<T, CopyState> {
+    Err(CopyState::Waiting(why.to_owned()))
+}
+
+/// The topic that a copy was made of.
+pub(super) fn source_topic<'v>(
+    view: &'v View,
+    image: &Image,
+    partition: &Partition,
+) -> Result<&'v TopicView, CopyState> {
     let Some(topic) = view.topics.get(&partition.topic) else {
         return match view.brokers.is_empty() {
             true => waiting("the source was not reached yet"),
@@ -107,7 +114,12 @@ fn source_leader(view: &View, image: &Image, partition: &Partition) -> Result<i3
             topic.id
         )));
     }
-    match topic.partitions.get(&partition.id.partition) {
+    Ok(topic)
+}
+
+/// The leader of a copy's source partition.
+fn source_leader(view: &View, image: &Image, partition: &Partition) -> Result<i32, CopyState> {
+    match source_topic(view, image, partition)?.partitions.get(&partition.id.partition) {
         Some(found) if found.leader >= 0 => Ok(found.leader),
         Some(_) => waiting("it has no leader at the source"),
         None => waiting("the source has no such partition; `weir topic alter --partitions` adds it there"),

@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::MirrorContext;
 use super::access::AccessSync;
 use super::copying::{Copying, LedCopy};
-use super::fetchers::SourceFetchers;
+use super::fetchers::{SourceFetchers, source_topic};
 use super::standby;
 use super::status::{CopyState, MirrorStatus};
 use super::topics::TopicSync;
@@ -70,7 +70,7 @@ pub(super) async fn run(copying: Arc<Copying>) {
     loop {
         let image = copying.context.metadata.applied();
         let led = copying.led();
-        if clock.now() >= refresh_at || copying.lacks_any(&led) {
+        if clock.now() >= refresh_at || copying.lacks_any(&image, &led) {
             copying.refresh(&image, &led, &mut syncs).await;
             refresh_at = clock.now() + bounds::MIRROR_REFRESH_INTERVAL;
         }
@@ -106,11 +106,11 @@ impl Copying {
         led.collect()
     }
 
-    /// Whether any of them belongs to a topic that has not been requested from the source.
-    fn lacks_any(&self, led: &[LedCopy]) -> bool {
+    /// Whether the known metadata of the source lacks the topic of any of them, or has an earlier topic of that name.
+    fn lacks_any(&self, image: &Image, led: &[LedCopy]) -> bool {
         let view = self.source.view();
         !view.brokers.is_empty()
-            && led.iter().any(|(partition, _)| !view.topics.contains_key(&partition.topic))
+            && led.iter().any(|(partition, _)| source_topic(&view, image, partition).is_err())
     }
 
     /// Finalizes the copies whose cut-over has started. Returns true if some are not finished.

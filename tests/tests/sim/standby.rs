@@ -83,6 +83,12 @@ fn sim_failover_and_rejoin_keep_every_acknowledged_record() {
     seeds::check(disaster_with_life, Command::Failover.steps(), &progress, 5);
 }
 
+/// With this seed, the primary recreates its topics several times during the last switchover.
+#[test]
+fn a_switchover_does_not_wait_for_the_next_refresh_of_a_recreated_topic() {
+    assert_eq!(seeds::outcome(disaster_with_life, 21023, Broken::default()).broken, [""; 0]);
+}
+
 #[test]
 fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
     let hasty = |seed, broken| {
