@@ -9,7 +9,9 @@
 //!
 //! MirrorMaker 2 silently ignores these cases. In Weir, the mirror's configuration determines the action.
 
-use host::TimeBounds;
+use std::ops::Range;
+
+use host::{Instant, TimeBounds};
 use metadata::mirrors::OnDivergence;
 use protocol::batch::BatchHeader;
 use protocol::ids::Offset;
@@ -133,6 +135,15 @@ pub(super) fn outlasts_tombstones(paused_ms: i64, delete_retention_ms: i64) -> b
     paused_ms > delete_retention_ms.max(PAUSE_MS_MIN)
 }
 
+/// The longest possible time between what two fetches have seen. A response can be as old as its request, because a
+/// broken link delays it. Fetches that follow each other within `PAUSE_MS_MIN` have no pause.
+pub(super) fn paused_ms_between(previous: Range<Instant>, next: Range<Instant>) -> i64 {
+    let ms =
+        |from: Instant, to: Instant| i64::try_from(to.saturating_since(from).as_millis()).unwrap_or(i64::MAX);
+    let interval_ms = ms(previous.start, next.start).max(ms(previous.end, next.end));
+    if interval_ms > PAUSE_MS_MIN { ms(previous.start, next.end) } else { 0 }
+}
+
 /// The longest possible time since a log file was modified, or `None` while the time is not confirmed.
 pub(super) fn paused_ms_max(now: TimeBounds, written_ms: i64) -> Option<i64> {
     let paused_ms = now.latest_ms.saturating_sub(written_ms);
@@ -162,6 +173,14 @@ mod tests {
     use protocol::batch::{BatchBuilder, BatchOptions};
 
     use super::*;
+
+    #[test]
+    fn a_delayed_response_or_request_is_a_pause_and_steady_slow_fetches_are_not() {
+        let at = |ms| Instant::default() + std::time::Duration::from_millis(ms);
+        assert_eq!(paused_ms_between(at(0)..at(5_000), at(5_000)..at(5_100)), 5_100);
+        assert_eq!(paused_ms_between(at(0)..at(100), at(100)..at(5_100)), 5_100);
+        assert_eq!(paused_ms_between(at(0)..at(1_900), at(1_900)..at(3_800)), 0);
+    }
 
     #[test]
     fn only_a_complete_range_of_offsets_proves_that_no_tombstone_is_missing() {

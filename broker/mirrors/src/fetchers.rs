@@ -25,7 +25,9 @@ use wire::client::{Node, Target, TopicView, View};
 
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
-use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
+use super::divergence::{
+    Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_between, paused_ms_max,
+};
 use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::source::{is_denied, to_message};
@@ -402,7 +404,7 @@ async fn is_outdated(copying: &Copying, item: &CopyItem, data: &PartitionData) -
     let clock = context.host.clock();
     let progress = copying.status.progress(partition.id);
     let paused_ms = match progress.and_then(|progress| progress.current) {
-        Some(at) => i64::try_from((clock.now() - at).as_millis()).unwrap_or(i64::MAX),
+        Some(previous) => paused_ms_between(previous, item.requested_at..clock.now()),
         // This broker has not copied the partition since the mirror started.
         None => {
             let written_ms = local_copy::written_ms(partition).await?;

@@ -1,6 +1,7 @@
 //! The status of a mirror on one broker.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use host::{Instant, Mutex};
@@ -77,9 +78,9 @@ pub struct CopyProgress {
     goal: Option<(Offset, Instant)>,
     /// Whether `behind_ms` includes the time of a running fetch.
     is_exact: bool,
-    /// When the copy last received records or was caught up. None if that has not happened since this broker started to
-    /// copy it.
-    pub(super) current: Option<Instant>,
+    /// From the request to the response of the last fetch in which the copy received records or was caught up. None if
+    /// that has not happened since this broker started to copy it.
+    pub(super) current: Option<Range<Instant>>,
     /// The average of the most recently copied records.
     bytes_per_offset: f64,
 }
@@ -308,7 +309,7 @@ impl MirrorStatus {
             progress.state = CopyState::Copying;
         }
         if progress.goal.is_none() || came.1 > 0 {
-            progress.current = Some(now);
+            progress.current = Some(requested_at..now);
         }
     }
 
@@ -319,7 +320,7 @@ impl MirrorStatus {
             && progress.current.is_some()
         {
             progress.complete_at = Some(requested_at);
-            progress.current = Some(now);
+            progress.current = Some(requested_at..now);
         }
     }
 

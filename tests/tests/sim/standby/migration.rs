@@ -129,6 +129,12 @@ fn sim_a_migration_keeps_what_the_source_has_promised() {
     seeds::check(migration, 16, &[CUT_OVER], 1);
 }
 
+/// With this seed, a cut link delays a response until the source has removed a later tombstone.
+#[test]
+fn a_delayed_response_does_not_hide_that_a_copy_is_outdated() {
+    assert_eq!(seeds::outcome(migration, 23006, Broken::default()).broken, [""; 0]);
+}
+
 /// With this seed, a broker is down when the copies become outdated.
 #[test]
 fn a_follower_that_returns_has_no_deleted_keys_of_an_outdated_copy() {
