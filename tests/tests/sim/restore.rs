@@ -4,7 +4,7 @@
 
 use tests::sim::chaos::restores::{RESTORED, run, run_journal};
 use tests::sim::life::journal::TORN;
-use tests::sim::seeds;
+use tests::sim::{Broken, seeds};
 
 const SEEDS: u64 = 12;
 const POINTS_PER_SEED_MIN: usize = 8;
@@ -12,6 +12,12 @@ const POINTS_PER_SEED_MIN: usize = 8;
 #[test]
 fn sim_a_restored_point_has_whole_transactions_with_their_offsets() {
     seeds::check(run, SEEDS, &[RESTORED], POINTS_PER_SEED_MIN);
+}
+
+/// With this seed, the coordinator of a pipeline moves to a broker whose clock is behind.
+#[test]
+fn a_point_has_no_transaction_without_the_one_before_it() {
+    assert_eq!(seeds::outcome(run, 25001, Broken::default()).broken, [""; 0]);
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::machine::Producer;
 
 /// The last epoch of a producer id that a client may use.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;
+/// A stored time that is further ahead comes from a wrong clock, and does not delay the next ones.
+const CLOCK_LEAD_MS_MAX: i64 = 1000;
 
 /// The numbers are those of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,9 +181,13 @@ impl Transaction {
         }
     }
 
+    /// The time does not go back at a coordinator whose clock is behind: a restore to a point in time would get a
+    /// transaction without the one before it.
     fn moved_to(&self, state: State, now_ms: i64) -> Transaction {
         let partitions = if state.is_idle() { Vec::new() } else { self.partitions.clone() };
-        Transaction { state, partitions, update_ms: now_ms, previous_id: Some(self.producer.id), ..*self }
+        let is_behind = (now_ms..now_ms + CLOCK_LEAD_MS_MAX).contains(&self.update_ms);
+        let update_ms = if is_behind { self.update_ms } else { now_ms };
+        Transaction { state, partitions, update_ms, previous_id: Some(self.producer.id), ..*self }
     }
 
     /// The checks of Init that come before it aborts an open transaction.

@@ -21,6 +21,18 @@ fn the_time_out_counts_from_the_first_partition_and_ignores_the_wall_clock() {
 }
 
 #[test]
+fn the_time_of_a_decision_goes_back_only_after_a_wrong_clock() {
+    for (behind_ms, expected_ms) in [(499, START.wall_ms), (HOUR_MS, START.wall_ms - HOUR_MS)] {
+        let mut bench = Bench::in_state(1, State::CompleteCommit, 5);
+        bench.now.wall_ms -= behind_ms;
+        bench.reload();
+        assert_eq!(bench.add(epoch(5), &[0]), ErrorCode::None);
+        assert!(bench.end(epoch(5), COMMIT).is_ok());
+        assert_eq!(bench.markers[0].decided_ms, expected_ms);
+    }
+}
+
+#[test]
 fn a_prepared_commit_never_times_out() {
     let mut bench = Bench::in_state(1, State::PrepareCommit, 5);
     bench.advance(2 * WEEK_MS);
