@@ -45,6 +45,8 @@ struct Notes {
     working: BTreeSet<String>,
     /// The values that each consumer has read, by its name and partition.
     read: BTreeMap<(&'static str, i32), BTreeSet<String>>,
+    /// The offset of the last fetch of each consumer.
+    positions: BTreeMap<(&'static str, i32), i64>,
     /// The group's last acknowledged commit, and the commits without a response.
     committed_offset: i64,
     doubtful_offsets: BTreeSet<i64>,
@@ -140,19 +142,29 @@ impl Journal {
     pub async fn check_readers(self) -> Result<(), String> {
         let logs = self.read(self.topic.name).await?;
         let first_unread = || {
-            self.notes.lock().read.iter().find_map(|((reader, index), read)| {
+            let notes = self.notes.lock();
+            notes.read.iter().find_map(|(key @ (reader, index), read)| {
                 let mut records = logs[*index as usize].records.iter();
                 let unread =
                     records.find(|(_, it)| it.value.as_ref().is_some_and(|it| !read.contains(it)))?;
-                Some(format!("{SKIPPED}: {reader} lacks {unread:?} of partition {index}"))
+                let position = notes.positions[key].min(*unread.0);
+                Some(format!(
+                    "{SKIPPED}: {reader} lacks {unread:?} of partition {index}, and has reached {position}"
+                ))
             })
         };
-        for _ in 0..READS_MAX {
-            if first_unread().is_some() {
-                self.topic.client().pause(Duration::from_secs(1) / 2).await;
+        // A reader with a long backlog gets more time while it approaches the record.
+        let (mut previous, mut reads) = (None, 0);
+        while let Some(fault) = first_unread() {
+            reads = if previous.as_ref() == Some(&fault) { reads + 1 } else { 0 };
+            if reads == READS_MAX {
+                return Err(fault);
             }
+            tracing::debug!(fault, "waiting for a reader");
+            previous = Some(fault);
+            self.topic.client().pause(Duration::from_secs(1) / 2).await;
         }
-        first_unread().map_or(Ok(()), Err)
+        Ok(())
     }
 
     /// The writers must have ended. `has_cut` says that a fail-over had the option to leave only whole transactions.

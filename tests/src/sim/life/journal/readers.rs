@@ -10,6 +10,7 @@ use crate::sim::transactions::consumer::{self, BYTES_MAX, Fetched};
 impl Journal {
     async fn poll(&self, name: &'static str, site: usize, index: i32, position: i64) -> Option<Fetched> {
         self.notes.lock().read.entry((name, index)).or_default();
+        self.notes.lock().positions.insert((name, index), position);
         let (leader, id) = self.client_at(site).leader(self.topic.name, index).await?;
         let fetched = consumer::fetch(&leader, id, (index, position), BYTES_MAX, 0).await.ok()?;
         let values = fetched.records.iter().map(|record| record.value.clone());
