@@ -232,6 +232,9 @@ pub const LONG_TAIL_FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// Concurrent background flushes.
 pub const FLUSHES_MAX: usize = 16;
 
+/// Covers the difference between the clocks of two brokers, and the 100 ms to which append times are exact.
+pub const CLOCK_ERROR_MS: i64 = 500;
+
 // --- metrics
 
 /// Histograms report the current and the previous window. Kafka's histograms weight the last five minutes.

@@ -36,7 +36,6 @@ use crate::topic_entry::TopicEntry;
 use copy::{Blueprint, PartitionCopy};
 use stored::Stored;
 
-pub use cut::CLOCK_ERROR_MS;
 pub use point::{Found, Obstacle, Point, PointQuery, find_point};
 pub use sources::{
     ClusterSource, Entries, SavedGroups, Summary, cluster_sources, copied_ends, entries, group_offsets,

@@ -7,6 +7,7 @@
 //! **Invariant:** no client gets an epoch above `EPOCH_MAX`, so an abort can always fence with a higher one.
 
 use protocol::ErrorCode;
+use protocol::bounds::CLOCK_ERROR_MS;
 
 use super::operation::TransactionRefusal;
 use crate::TopicPartition;
@@ -15,7 +16,7 @@ use crate::machine::Producer;
 /// The last epoch of a producer id that a client may use.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;
 /// A stored time that is further ahead comes from a wrong clock, and does not delay the next ones.
-const CLOCK_LEAD_MS_MAX: i64 = 1000;
+const CLOCK_LEAD_MS_MAX: i64 = 2 * CLOCK_ERROR_MS;
 
 /// The numbers are those of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

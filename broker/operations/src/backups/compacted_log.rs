@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use metadata::Image;
 use protocol::InternalTopic;
+use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::ids::Offset;
 use replica::partition::Partition;
 use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
-use tiered::restore::CLOCK_ERROR_MS;
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};
 
 use super::BackupContext;

@@ -15,6 +15,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use metadata::pair::calls::Cut;
 use metadata::pair::{Pair, Phase, is_saved_topic, saved_topic};
 use protocol::Str;
+use protocol::bounds::CLOCK_ERROR_MS;
 use wire::client::saved::{Tail, TailLog};
 use wire::client::{ClusterError, CommittedOffset, EARLIEST, FetchOptions, LATEST, NamedPartition};
 
@@ -26,7 +27,6 @@ use crate::groups::copying::{self, Keep};
 use crate::wait_limit::Deadline;
 use crate::{AdminError, ErrorKind, groups};
 
-const CLOCK_ERROR_MS: i64 = 500;
 /// Applications are down while a fail-over prepares its report.
 const REPORT_WITHIN: Duration = Duration::from_secs(10);
 const PARTITIONS_AT_ONCE: usize = 16;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use bucket::Bucket;
 use protocol::batch::{Batch, BatchHeader, end_transaction_batch};
+use protocol::bounds::CLOCK_ERROR_MS;
 
 use super::markers::{Ending, producers_at_end};
 use super::stored::Stored;
@@ -20,9 +21,6 @@ use crate::aborts::marker_of;
 use crate::error::RemoteError;
 use crate::manifest::{Manifest, RemoteSegment};
 use crate::segment_index::SegmentIndex;
-
-/// Covers the difference between the clocks of two brokers, and the 100 ms to which append times are exact.
-pub const CLOCK_ERROR_MS: i64 = 500;
 
 /// Where to end a partition.
 #[derive(Clone, Copy, Debug)]

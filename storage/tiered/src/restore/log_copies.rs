@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use bucket::Bucket;
 
+use protocol::bounds::CLOCK_ERROR_MS;
+
 use super::bundled;
-use super::cut::{self, CLOCK_ERROR_MS, Limit, Outcome, Target};
+use super::cut::{self, Limit, Outcome, Target};
 use super::listing::{self, Listing};
 use super::stored::{Selection, Stored};
 use crate::backup::{Coverage, Generation, Generations};

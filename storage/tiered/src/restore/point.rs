@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use bucket::Bucket;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::ids::PartitionId;
 use protocol::{CollectMap, InternalTopic, Uuid};
 
-use super::cut::{CLOCK_ERROR_MS, Limit};
+use super::cut::Limit;
 use super::log_copies::{LogCopies, Request};
 use super::stored::Stored;
 use super::{Plan, point_offsets};

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use bucket::Bucket;
 use protocol::LogRecord;
 use protocol::batch::{Batch, Record};
+use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
 use protocol::messages::{GroupKey, GroupValue};
 use protocol::record_frame::{decode_key, decode_value};
 
-use super::cut::CLOCK_ERROR_MS;
 use super::stored::Stored;
 use crate::backup::{SavedGroup, SavedTopic};
 use crate::error::RemoteError;

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::{CollectMap, Uuid};
 
 use super::point::read_progress;
-use super::{CLOCK_ERROR_MS, Selection, TopicDir, log_copies, point_offsets, restored_source};
+use super::{Selection, TopicDir, log_copies, point_offsets, restored_source};
 use crate::backup::{
     Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup,
     is_in_bucket,
