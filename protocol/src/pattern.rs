@@ -5,6 +5,8 @@
 //!                                                              ├──► Regex::new(&format!("^(?:{translated})$"))
 //!   settings that Kafka reads (java.util.regex) ─► from_java ──┘
 //! ```
+//! `from_java_with_backtracking` is for `fancy-regex`, and also has lookaround, backreferences and possessive quantifiers.
+//!
 //! The translation matches the same text and has the same group numbers and names. Its parentheses are balanced, so it
 //! cannot escape from an enclosing group. Flags are resolved here: `(?i)` is applied to each letter that it affects.
 //!
@@ -15,7 +17,7 @@ mod escape;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// The largest repetition count that RE2/J accepts.
 const RE2J_COUNT_MAX: u32 = 1000;
@@ -52,6 +54,17 @@ pub fn from_re2j(pattern: &str) -> Result<String> {
 /// If Java rejects the expression, or if it has lookaround, backreferences or possessive quantifiers.
 pub fn from_java(pattern: &str) -> Result<String> {
     Translator::new(pattern, Dialect::Java).run()
+}
+
+/// Like `from_java`, but for an engine that backtracks. The groups lose their names. Matching can take exponential
+/// time, so brokers must not use it.
+///
+/// # Errors
+/// If Java rejects the expression.
+pub fn from_java_with_backtracking(pattern: &str) -> Result<String> {
+    let translated = Translator { backtracks: true, ..Translator::new(pattern, Dialect::Java) }.run()?;
+    // The engine cannot repeat an empty group, and takes even an escaped colon for the start of a POSIX class.
+    Ok(translated.replace("(?:)", "(?:a{0})").replace(r"[\x{3A}", &format!(r"[{NOTHING}\x{{3A}}")))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,12 +104,15 @@ struct Atom {
 
 struct Translator {
     dialect: Dialect,
+    backtracks: bool,
     pattern: Vec<char>,
     at: usize,
     out: String,
     flags: Flags,
     groups: Vec<Group>,
-    names: BTreeSet<String>,
+    /// The number of capturing groups so far.
+    captures: usize,
+    numbers_by_name: BTreeMap<String, usize>,
     atom: Option<Atom>,
     /// The end of the last quantifier. Another one must not follow immediately.
     repeated_at: Option<usize>,
@@ -106,12 +122,14 @@ impl Translator {
     fn new(pattern: &str, dialect: Dialect) -> Translator {
         Translator {
             dialect,
+            backtracks: false,
             pattern: pattern.chars().collect(),
             at: 0,
             out: String::with_capacity(pattern.len()),
             flags: Flags::default(),
             groups: Vec::new(),
-            names: BTreeSet::new(),
+            captures: 0,
+            numbers_by_name: BTreeMap::new(),
             atom: None,
             repeated_at: None,
         }
@@ -215,11 +233,16 @@ impl Translator {
         self.dialect == Dialect::Java && !self.flags.ignore_unicode_case
     }
 
+    fn need_backtracking(&self, feature: &'static str) -> Result<()> {
+        if self.backtracks { Ok(()) } else { Err(PatternError::Unsupported(feature)) }
+    }
+
     /// Translates the quantifier that was just read and starts at `begin`.
     fn repeat(&mut self, begin: usize, operator: &str) -> Result<()> {
         let is_lazy = self.eat("?") != self.flags.is_lazy;
-        if self.dialect == Dialect::Java && self.is_at("+") {
-            return Err(PatternError::Unsupported("a possessive quantifier"));
+        let is_possessive = self.dialect == Dialect::Java && !is_lazy && self.eat("+");
+        if is_possessive {
+            self.need_backtracking("a possessive quantifier")?;
         }
         if self.dialect == Dialect::Re2j && self.repeated_at == Some(begin) {
             return invalid(format!("{operator} follows another quantifier"));
@@ -231,6 +254,7 @@ impl Translator {
         }
         self.out.push_str(operator);
         self.out.push_str(if is_lazy { "?" } else { "" });
+        self.out.push_str(if is_possessive { "+" } else { "" });
         self.repeated_at = Some(self.at);
         // Java rejects a quantifier after another one, even if they are not adjacent.
         self.atom = (self.dialect == Dialect::Re2j).then_some(Atom { is_repeated: true, ..atom });
@@ -310,13 +334,12 @@ impl Translator {
         let former = self.flags;
         let is_group = match self.eat("?") {
             false => {
+                self.captures += 1;
                 self.out.push('(');
                 true
             }
             true if self.dialect == Dialect::Re2j && self.eat("P<") => self.named()?,
-            true if self.is_at_lookaround() => {
-                return Err(PatternError::Unsupported("a lookahead or lookbehind group"));
-            }
+            true if self.lookaround()? => true,
             true if self.eat("<") => self.named()?,
             true => self.flagged()?,
         };
@@ -329,8 +352,13 @@ impl Translator {
         Ok(())
     }
 
-    fn is_at_lookaround(&self) -> bool {
-        self.dialect == Dialect::Java && ["=", "!", "<=", "<!", ">"].iter().any(|sign| self.is_at(sign))
+    /// Translates the start of a lookaround or an atomic group, if it comes next.
+    fn lookaround(&mut self) -> Result<bool> {
+        let signs: &[&str] = if self.dialect == Dialect::Java { &["=", "!", "<=", "<!", ">"] } else { &[] };
+        let Some(sign) = signs.iter().find(|sign| self.eat(sign)) else { return Ok(false) };
+        self.need_backtracking("a lookahead or lookbehind group")?;
+        self.out.push_str(&format!("(?{sign}"));
+        Ok(true)
     }
 
     fn named(&mut self) -> Result<bool> {
@@ -340,11 +368,13 @@ impl Translator {
             Dialect::Re2j => !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'),
             Dialect::Java => begins_with_letter && name.chars().all(|c| c.is_ascii_alphanumeric()),
         };
-        if !is_valid || !self.names.insert(name.clone()) {
+        self.captures += 1;
+        if !is_valid || self.numbers_by_name.insert(name.clone(), self.captures).is_some() {
             return invalid(format!("a group cannot be named {name:?}"));
         }
         // The regex crate rejects names that start with a digit. RE2/J group names are never looked up.
-        self.out.push_str(&if begins_with_letter { format!("(?P<{name}>") } else { "(".to_owned() });
+        let keeps_name = begins_with_letter && !self.backtracks;
+        self.out.push_str(&if keeps_name { format!("(?P<{name}>") } else { "(".to_owned() });
         Ok(true)
     }
 

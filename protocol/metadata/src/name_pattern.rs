@@ -4,6 +4,8 @@
 use protocol::pattern::PatternError;
 use regex::Regex;
 
+use crate::mirrors::whole;
+
 #[derive(Clone, Debug)]
 pub struct NamePattern {
     /// `true` for a positive lookahead or lookbehind, `false` for a negative one.
@@ -12,11 +14,7 @@ pub struct NamePattern {
 }
 
 impl NamePattern {
-    /// `compile` gets expressions without these groups. Its result must match only whole names.
-    pub fn new(
-        text: &str,
-        compile: impl Fn(&str) -> Result<Regex, PatternError>,
-    ) -> Result<NamePattern, PatternError> {
+    pub fn new(text: &str) -> Result<NamePattern, PatternError> {
         let (mut conditions, mut rest) = (Vec::new(), text);
         loop {
             let after_anchor = rest.strip_prefix('^').unwrap_or(rest);
@@ -27,11 +25,11 @@ impl NamePattern {
             };
             let end = end_of_group(inside)
                 .ok_or_else(|| PatternError::Invalid("a group is not closed".to_owned()))?;
-            conditions.push((is_wanted, compile(&format!("(?:{})(?s:.*)", &inside[..end]))?));
+            conditions.push((is_wanted, whole(&format!("(?:{})(?s:.*)", &inside[..end]))?));
             rest = &inside[end + 1..];
         }
         while let Some((before, is_wanted, inside)) = last_lookbehind(rest) {
-            conditions.push((is_wanted, compile(&format!(".*(?:{inside})"))?));
+            conditions.push((is_wanted, whole(&format!(".*(?:{inside})"))?));
             rest = before;
         }
         // A lookahead would apply only to the alternative that contains it.
@@ -40,7 +38,7 @@ impl NamePattern {
                 "a lookahead or lookbehind in one of several alternatives",
             ));
         }
-        Ok(NamePattern { conditions, whole: compile(rest)? })
+        Ok(NamePattern { conditions, whole: whole(rest)? })
     }
 
     pub fn is_match(&self, name: &str) -> bool {

@@ -68,6 +68,9 @@ impl Translator {
             self.quoted().into_iter().for_each(|c| self.literal(u32::from(c)));
             return Ok(());
         }
+        if self.dialect == Dialect::Java && matches!(self.peek(), Some('1'..='9' | 'k')) {
+            return self.backreference();
+        }
         match self.escape()? {
             Escaped::Char(code) => self.literal(code),
             Escaped::Place(place) => self.put(place),
@@ -76,6 +79,31 @@ impl Translator {
             }
             Escaped::Set(set) => self.put(&set),
         }
+        Ok(())
+    }
+
+    /// `\1` or `\k<name>`. A further digit belongs to the number if there are that many groups.
+    fn backreference(&mut self) -> Result<()> {
+        self.need_backtracking("a backreference")?;
+        let mut number = 0;
+        if self.eat("k<") {
+            let name = self.up_to(">").unwrap_or_default();
+            number = self.numbers_by_name.get(&name).copied().unwrap_or(0);
+        } else {
+            while let Some(digit) = self.peek().and_then(|c| c.to_digit(10))
+                && (number == 0 || number * 10 + digit as usize <= self.captures)
+            {
+                number = number * 10 + digit as usize;
+                self.at += 1;
+            }
+        }
+        if number == 0 {
+            return invalid("\\k must be followed by the name of an earlier group");
+        }
+        if number > self.captures {
+            return Err(PatternError::Unsupported("a backreference to a later group"));
+        }
+        self.put(&format!(r"(?{}:\{number})", if self.flags.ignore_case { "i" } else { "" }));
         Ok(())
     }
 
@@ -101,6 +129,8 @@ impl Translator {
             'p' | 'P' => Escaped::Set(self.property(c == 'P')?),
             'A' => Escaped::Place(r"\A"),
             'z' => Escaped::Place(r"\z"),
+            'b' if self.backtracks => Escaped::Place(r"\b"),
+            'B' if self.backtracks => Escaped::Place(r"\B"),
             'b' => Escaped::Place(r"(?-u:\b)"),
             'B' => Escaped::Place(r"(?-u:\B)"),
             'a' => Escaped::Char(7),
@@ -141,7 +171,6 @@ impl Translator {
                 let digits = if self.peek().is_some_and(|next| next <= '3') { 3 } else { 2 };
                 Escaped::Char(self.octal(digits, 0))
             }
-            '1'..='9' | 'k' => return Err(PatternError::Unsupported("a backreference")),
             'N' | 'X' => return Err(PatternError::Unsupported("a named character or a grapheme cluster")),
             c if c.is_ascii_alphanumeric() => return invalid(format!("invalid escape sequence \\{c}")),
             c => Escaped::Char(u32::from(c)),

@@ -4,9 +4,15 @@
 use proptest::prelude::*;
 use regex::Regex;
 
-use super::{PatternError, from_java, from_re2j};
+use super::{PatternError, from_java, from_java_with_backtracking, from_re2j};
 
 const GOLDEN: &str = include_str!("golden.txt");
+const UNSUPPORTED: [&str; 4] = [
+    "the flag U",
+    "a Unicode block",
+    "a named character or a grapheme cluster",
+    "a backreference to a later group",
+];
 
 fn texts() -> Vec<String> {
     let ascii = (0_u8..128).map(|c| char::from(c).to_string());
@@ -16,9 +22,8 @@ fn texts() -> Vec<String> {
 }
 
 /// A bit for each text that matches as a whole, in hexadecimal digits.
-fn match_results(translated: &str, texts: &[String]) -> String {
-    let regex = Regex::new(&format!("^(?:{translated})$")).unwrap();
-    let bits: Vec<bool> = texts.iter().map(|text| regex.is_match(text)).collect();
+fn match_results(texts: &[String], is_match: impl Fn(&str) -> bool) -> String {
+    let bits: Vec<bool> = texts.iter().map(|text| is_match(text)).collect();
     let digit = |four: &[bool]| four.iter().rev().fold(0, |digit, bit| digit * 2 + u32::from(*bit));
     let digits = bits.chunks(4).rev().map(|four| char::from_digit(digit(four), 16).unwrap());
     let digits: String = digits.collect();
@@ -36,13 +41,37 @@ fn matches_agree_with_both_java_libraries() {
             [("re2j", re2j, from_re2j(pattern)), ("java", java, from_java(pattern))]
         {
             let ours = match &translated {
-                Ok(translated) => match_results(translated, &texts),
+                Ok(translated) => {
+                    let regex = Regex::new(&format!("^(?:{translated})$")).unwrap();
+                    match_results(&texts, |text| regex.is_match(text))
+                }
                 Err(PatternError::Unsupported(_)) if name == "java" => continue,
                 Err(_) => "-".to_owned(),
             };
             if ours != golden {
                 wrong.push(format!("{name} {pattern}: {ours}, not {golden}; translated {translated:?}"));
             }
+        }
+    }
+    assert!(wrong.is_empty(), "{} patterns:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[test]
+fn matches_with_backtracking_agree_with_java() {
+    let texts = texts();
+    let mut wrong = Vec::new();
+    for line in GOLDEN.lines().filter(|line| !line.starts_with("= ")) {
+        let [_, java, pattern] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line:?}") };
+        let ours = match from_java_with_backtracking(pattern) {
+            Ok(translated) => match fancy_regex::Regex::new(&format!("^(?:{translated})$")) {
+                Ok(regex) => match_results(&texts, |text| regex.is_match(text).unwrap()),
+                Err(error) => error.to_string(),
+            },
+            Err(PatternError::Unsupported(what)) if UNSUPPORTED.contains(&what) => continue,
+            Err(_) => "-".to_owned(),
+        };
+        if ours != java {
+            wrong.push(format!("{pattern}: {ours}, not {java}"));
         }
     }
     assert!(wrong.is_empty(), "{} patterns:\n{}", wrong.len(), wrong.join("\n"));

@@ -1,8 +1,7 @@
 //! Lists of regular expressions, as in `topics` and `topics.exclude`. A pattern must match the whole name.
 
-use metadata::name_pattern::NamePattern;
-use protocol::pattern::{PatternError, from_java};
-use regex::Regex;
+use fancy_regex::Regex;
+use protocol::pattern::{PatternError, from_java_with_backtracking};
 
 /// A name filter with include and exclude patterns.
 #[derive(Clone, Debug)]
@@ -12,9 +11,10 @@ pub(super) struct Patterns {
 }
 
 impl Patterns {
+    /// A name is left out if a pattern cannot decide on it.
     pub(super) fn has(&self, name: &str) -> bool {
-        let has = |all: &[Pattern]| all.iter().any(|pattern| pattern.is_match(name));
-        has(&self.wanted) && !has(&self.excluded)
+        self.wanted.iter().any(|pattern| pattern.is_match(name) == Some(true))
+            && self.excluded.iter().all(|pattern| pattern.is_match(name) == Some(false))
     }
 
     /// Both lists as the file has them.
@@ -27,22 +27,24 @@ impl Patterns {
 /// A Java regular expression.
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
-    names: NamePattern,
+    names: Regex,
     text: String,
 }
 
 impl Pattern {
     pub(super) fn new(text: &str) -> Result<Pattern, PatternError> {
-        let compile = |part: &str| {
-            let translated = from_java(part)?;
-            Regex::new(&format!("^(?:{translated})$"))
-                .map_err(|error| PatternError::Invalid(error.to_string()))
-        };
-        Ok(Pattern { names: NamePattern::new(text, compile)?, text: text.to_owned() })
+        let whole = format!("^(?:{})$", from_java_with_backtracking(text)?);
+        let names = Regex::new(&whole).map_err(|error| PatternError::Invalid(error.to_string()))?;
+        Ok(Pattern { names, text: text.to_owned() })
     }
 
-    fn is_match(&self, name: &str) -> bool {
-        self.names.is_match(name)
+    /// None if the search needs more than a million steps back.
+    fn is_match(&self, name: &str) -> Option<bool> {
+        let found = self.names.is_match(name).ok();
+        if found.is_none() {
+            tracing::warn!(name, pattern = self.text, "leaving out a name for which a pattern is too slow");
+        }
+        found
     }
 }
 
@@ -51,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_matches_whole_names_and_may_begin_with_lookaheads() {
+    fn a_pattern_matches_whole_names_as_in_java() {
         for (pattern, name, is_match) in [
             ("orders", "orders", true),
             ("orders", "orders2", false),
@@ -68,11 +70,28 @@ mod tests {
             ("(?!x).*(?<=s)", "orders", true),
             ("\\Qa.b\\E.*", "a.bc", true),
             ("\\Qa.b\\E.*", "axbc", false),
+            ("shop\\.(?!tmp).*", "shop.orders", true),
+            ("shop\\.(?!tmp).*", "shop.tmp1", false),
+            ("(?!a)b|c", "c", true),
+            ("[a-z]++\\.eu", "orders.eu", true),
+            (".*+s", "orders", false),
+            ("(\\w+)\\.\\1-.*", "eu.eu-orders", true),
+            ("(?<site>\\w+)\\.\\k<site>-(a)\\2", "eu.us-aa", false),
+            ("(?i)(eu)\\.\\1\\b.*", "eu.EU-orders", true),
+            (".*(?<!-dlq\\d?)\\.v1", "a-dlq2.v1", false),
         ] {
-            assert_eq!(Pattern::new(pattern).expect(pattern).is_match(name), is_match, "{pattern} {name}");
+            let found = Pattern::new(pattern).expect(pattern).is_match(name);
+            assert_eq!(found, Some(is_match), "{pattern} {name}");
         }
-        for unknown in ["(?!a", "a(?!b)c", "(?!a)b|c", "[a"] {
+        for unknown in ["(?!a", "a*?+", "\\k<a>", "[a"] {
             assert!(Pattern::new(unknown).is_err(), "{unknown}");
         }
+    }
+
+    #[test]
+    fn a_name_is_left_out_if_its_exclusion_is_too_slow_to_decide() {
+        let list = |text| vec![Pattern::new(text).expect(text)];
+        let patterns = Patterns { wanted: list(".*"), excluded: list("((?=a)a+)+(?=b)b") };
+        assert!(patterns.has("aaa") && !patterns.has(&"a".repeat(200)));
     }
 }

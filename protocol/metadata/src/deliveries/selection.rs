@@ -1,7 +1,7 @@
 //! The topics that a delivery reads: one by its name, or all that match a pattern.
 
 use super::{TOPIC_PATTERN, check_name};
-use crate::mirrors::{self, MirrorError};
+use crate::mirrors::MirrorError;
 use crate::name_pattern::NamePattern;
 
 /// The endings of the topics that deliveries write. Two deliveries that read each other's would never finish.
@@ -35,7 +35,7 @@ impl Selection {
             ("", "") => Err(SelectionError::Missing),
             (topic, "") => Ok(Selection::Topic(topic.to_owned())),
             ("", pattern) => Ok(Selection::Pattern {
-                names: NamePattern::new(pattern, mirrors::whole).map_err(|why| MirrorError::Pattern {
+                names: NamePattern::new(pattern).map_err(|why| MirrorError::Pattern {
                     setting: TOPIC_PATTERN,
                     pattern: pattern.to_owned(),
                     why: why.to_string(),
