@@ -21,8 +21,8 @@ use super::{Cluster, ClusterError, NamedPartition};
 pub use origin::{Origin, SAVED_HEADER, Status};
 
 const BATCH_BYTES: usize = 1 << 20;
-/// The default of the cluster may be 1, or exceed the brokers that are alive.
-const REPLICAS_MAX: usize = 3;
+/// The default of the cluster may be 1, or exceed the number of its brokers.
+const REPLICAS_MAX: i16 = 3;
 /// The topic accepts and keeps every record, regardless of the cluster's defaults.
 const TOPIC_CONFIGS: [(&str, &str); 9] = [
     ("cleanup.policy", "delete"),
@@ -211,20 +211,26 @@ impl Writer<'_> {
             value: Some(Str::from_static(value)),
             ..Default::default()
         };
-        let topic = CreatableTopic {
+        let mut topic = CreatableTopic {
             name: self.topic.clone(),
             num_partitions: 1,
-            replication_factor: self.cluster.view().brokers.len().clamp(1, REPLICAS_MAX) as i16,
+            replication_factor: REPLICAS_MAX,
             configs: TOPIC_CONFIGS.map(config).to_vec(),
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let response = self.cluster.call_any(&request, true).await?;
-        let mut new =
-            response.topics.iter().filter(|it| it.error_code != ErrorCode::TopicAlreadyExists.code());
-        new.try_for_each(|it| {
-            ClusterError::check(|| format!("topic {}", it.name), it.error_code, it.error_message.as_ref())
-        })
+        // Only the controller knows the brokers that are down. They get their replicas when they return.
+        loop {
+            let request = CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() };
+            let response = self.cluster.call_any(&request, true).await?;
+            let mut new =
+                response.topics.iter().filter(|it| it.error_code != ErrorCode::TopicAlreadyExists.code());
+            let Some(it) = new.next() else { return Ok(()) };
+            if it.error_code != ErrorCode::InvalidReplicationFactor.code() || topic.replication_factor == 1 {
+                let what = || format!("topic {}", it.name);
+                return ClusterError::check(what, it.error_code, it.error_message.as_ref());
+            }
+            topic.replication_factor -= 1;
+        }
     }
 }
 
