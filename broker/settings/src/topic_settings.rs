@@ -15,7 +15,7 @@ use metadata::{Image, Mirror, steering};
 use protocol::batch::{AppendRules, Compression, TimestampType};
 use protocol::config::{Configs, Value};
 use protocol::{InternalTopic, bounds};
-use storage::{CleaningLags, LogConfig, PurgeRule, Retention};
+use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::throttled_partitions::ThrottledPartitions;
 use crate::tiering::{self, LogBackup, Tiering};
@@ -81,10 +81,6 @@ pub struct TopicSettings {
 }
 
 impl TopicSettings {
-    pub fn purge_rule(&self, now_ms: i64) -> PurgeRule {
-        PurgeRule { grace: self.purge_grace, retention: self.retention.unwrap_or_default(), now_ms }
-    }
-
     /// The resources that have the name of a topic, and from which its settings are derived.
     pub const RESOURCE_TYPES: [ResourceType; 3] =
         [ResourceType::STREAM, ResourceType::TOPIC, ResourceType::STEERING];

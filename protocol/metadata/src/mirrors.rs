@@ -169,12 +169,22 @@ impl Mirror {
         mirror.filter(|name| !name.is_empty())
     }
 
-    /// How long a standby keeps the records that its primary has purged from a topic. None for all other topics.
+    /// How long a standby keeps the records that its primary has purged from a topic. None for all other topics, and for
+    /// those that Kafka Streams purges as soon as it has read them.
     pub fn purge_grace(image: &Image, topic: &str) -> Option<std::time::Duration> {
         let pair = image.configs.pair().filter(|_| image.features.has_weir_formats_4())?;
         Mirror::of_topic(image, topic).filter(|name| **name == *pair.mirror)?;
-        crate::deletions::grace(image)
+        crate::deletions::grace(image).filter(|_| !has_repartition_name(topic))
     }
+}
+
+/// Whether Kafka Streams would give this name to a repartition topic.
+pub fn has_repartition_name(topic: &str) -> bool {
+    const ENDINGS: [&str; 3] =
+        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    // The topics of a foreign-key join without a name have a number before `-topic`.
+    let is_of_join = topic.contains("KTABLE-FK-JOIN-SUBSCRIPTION-") && topic.ends_with("-topic");
+    is_of_join || ENDINGS.iter().any(|ending| topic.ends_with(ending))
 }
 
 /// The value of `topics.exclude` that also excludes `topics`.

@@ -1,5 +1,5 @@
-//! Keeps the records of a *purge* in a stray log, if the log has a grace period for that. Every deletion is a purge, except
-//! the steady work of retention: less than half of the bytes, which the limits of the log allow to go.
+//! Keeps the records of a *purge* in a stray log, if the log has a grace period for that. A purge is every deletion
+//! that the retention does not explain.
 //!
 //! **Invariant:** a failure to keep the records never stops their deletion.
 
@@ -20,6 +20,7 @@ use crate::segment::{Found, copy_bytes, file_name};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PurgeRule {
     pub grace: Duration,
+    /// The longest retention of the last grace period, because a shorter one may be a mistake.
     pub retention: Retention,
     pub now_ms: i64,
 }
@@ -30,7 +31,7 @@ impl PurgeRule {
         let Retention { age_ms_max, size_bytes_max } = self.retention;
         let has_expired = age_ms_max.is_some_and(|max| self.now_ms.saturating_sub(youngest_ms) > max)
             || size_bytes_max.is_some_and(|max| left_bytes >= max);
-        deleted_bytes > 0 && (deleted_bytes >= left_bytes || !has_expired)
+        deleted_bytes > 0 && !has_expired
     }
 }
 
@@ -109,12 +110,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_steady_work_of_retention_is_no_purge() {
+    fn only_a_deletion_that_the_retention_explains_is_no_purge() {
         let retention = Retention { age_ms_max: Some(100), size_bytes_max: Some(5000) };
         let rule = PurgeRule { retention, now_ms: 1000, ..PurgeRule::default() };
         assert!(rule.is_purge(1, 4000, 950), "one recent record");
         assert!(!rule.is_purge(1000, 4000, 800) && !rule.is_purge(1000, 5000, 950), "too old, or too much");
-        assert!(rule.is_purge(4000, 4000, 800) && rule.is_purge(9000, 5000, 950), "a mistaken retention");
+        assert!(!rule.is_purge(9000, 0, 800), "a quiet topic has expired");
         assert!(!rule.is_purge(0, 0, 950));
     }
 }

@@ -27,6 +27,16 @@ pub struct Retention {
     pub size_bytes_max: Option<u64>,
 }
 
+impl Retention {
+    /// Keeps at least what each of them keeps.
+    pub fn longest(self, other: Retention) -> Retention {
+        Retention {
+            age_ms_max: self.age_ms_max.zip(other.age_ms_max).map(|(a, b)| a.max(b)),
+            size_bytes_max: self.size_bytes_max.zip(other.size_bytes_max).map(|(a, b)| a.max(b)),
+        }
+    }
+}
+
 impl Log {
     /// Deletes expired segments, advances the log start, and returns the number of deleted segments. It does nothing
     /// while older records are in tiered storage, because those must be deleted first. It keeps what `hold` requires.

@@ -147,7 +147,7 @@ impl Partition {
         let cleaned = self.run_slow(move |fs| {
             let mut log = partition.log();
             let is_idle = partition.is_idle(&log);
-            log.set_purge_rule(settings.purge_rule(now_ms));
+            log.set_purge_rule(partition.state().purge_rule());
             let deleted = match settings.retention {
                 Some(retention) => log.delete_unless_held(fs, retention, hold, now_ms)?,
                 None => 0,

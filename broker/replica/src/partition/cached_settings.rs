@@ -74,6 +74,7 @@ impl Partition {
         {
             state.membership.took_writes_as_follower = true;
         }
+        state.remember_retention(&values);
         state.settings = Some(new);
         state.replication.min_insync_replicas = values.min_insync_replicas;
         state.durability.counts_flushed = values.flush_on_acknowledge;

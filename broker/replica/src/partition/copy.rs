@@ -13,7 +13,7 @@ use protocol::batch::batches;
 use protocol::ids::Offset;
 use settings::topic_settings::TopicSettings;
 use settings::write_policy::WritePolicy;
-use storage::{Appended, Authority, Log};
+use storage::{Appended, Authority, Log, PurgeRule, Retention};
 
 use super::follower::begin_within_batch;
 use super::{Partition, Role, State};
@@ -29,6 +29,8 @@ pub(super) struct CopyFlow {
     copied_again_to: Option<Offset>,
     /// The log was cut or emptied, and these followers may still have the old records.
     awaited: Option<Awaited>,
+    /// The longest retention before the last change, and the time of that change in milliseconds.
+    former_retention: Option<Box<(Retention, i64)>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -168,8 +170,26 @@ impl LockedCopy<'_> {
 }
 
 impl State {
-    pub(super) fn purge_rule(&self) -> storage::PurgeRule {
-        self.settings().map(|it| it.purge_rule(self.context.clock.latest_ms())).unwrap_or_default()
+    pub(super) fn purge_rule(&self) -> PurgeRule {
+        let Some(settings) = self.settings().filter(|it| !it.purge_grace.is_zero()) else {
+            return PurgeRule::default();
+        };
+        let (grace, now_ms) = (settings.purge_grace, self.context.clock.latest_ms());
+        let mut retention = settings.retention.unwrap_or_default();
+        if let Some((former, changed_ms)) = self.copy.former_retention.as_deref()
+            && u128::from(now_ms.abs_diff(*changed_ms)) < grace.as_millis()
+        {
+            retention = retention.longest(*former);
+        }
+        PurgeRule { grace, retention, now_ms }
+    }
+
+    /// Call this before `new` takes effect.
+    pub(super) fn remember_retention(&mut self, new: &TopicSettings) {
+        if self.settings().is_some_and(|old| old.retention != new.retention && !old.purge_grace.is_zero()) {
+            let rule = self.purge_rule();
+            self.copy.former_retention = Some(Box::new((rule.retention, rule.now_ms)));
+        }
     }
 
     pub(super) fn is_copy(&self) -> bool {

@@ -184,11 +184,13 @@ impl Partition {
             append_marks,
         } = replicated;
         let mut log = self.log();
-        self.state().check_follower(leader_epoch)?;
+        let state = self.state();
+        state.check_follower(leader_epoch)?;
+        log.set_purge_rule(state.purge_rule());
+        drop(state);
         if log.log_end_offset() != offset {
             return Err(FollowError::Stale);
         }
-        log.set_purge_rule(settings.purge_rule(now_ms));
         if may_have_missed_marker(&log, log_start, leader_epoch) {
             log.truncate_fully_and_start_at(fs, log_start, Authority::LogStart)?;
         }

@@ -76,17 +76,13 @@ pub async fn plan(
 /// Kafka Streams fills these topics again from its sources, so their old records would count twice. The group of an
 /// application with the classic protocol has no topology, and only the names show them.
 fn is_repartition_topic(group: &Described, topic: &Str) -> bool {
-    const ENDINGS: [&str; 3] =
-        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
     let mut parts = group.topology.iter().flat_map(|topology| &topology.subtopologies);
     if let Some(reader) = parts.find(|part| part.input_topics.contains(topic)) {
         return reader.repartition_topics.contains(topic);
     }
     let rest =
         topic.strip_prefix(group.name.as_str()).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
-    // The topics of a foreign-key join without a name have a number before `-topic`.
-    let is_of_join = rest.starts_with("KTABLE-FK-JOIN-SUBSCRIPTION-") && rest.ends_with("-topic");
-    group.kind != GroupType::Share && (is_of_join || ENDINGS.iter().any(|ending| rest.ends_with(ending)))
+    group.kind != GroupType::Share && metadata::mirrors::has_repartition_name(rest)
 }
 
 pub async fn apply(client: &Client, group: &Described, new: Offsets) -> Result<(), AdminError> {

@@ -185,17 +185,42 @@ fn without_logs_nothing_is_recovered_and_without_a_pair_the_command_releases_the
     assert_eq!(west.cli.rows("topic list", &["topic"]), json!([["t"]]));
 }
 
+/// Returns the values of the purge that ends at an offset.
+fn adopt_purge(site: &Site, topic: &str, end_offset: i64) -> Vec<String> {
+    let strays = site.cli.rows("storage stray list", &["name", "end_offset", "topic_state"]);
+    let purged = strays.as_array().unwrap().iter().filter(|row| row[1] == end_offset && row[2] == "purged");
+    let names: Vec<&str> = purged.map(|row| row[0].as_str().unwrap()).collect();
+    site.run(&format!("storage stray adopt {} --topic {topic} --execute", names.join(" ")));
+    values(site, topic)
+}
+
+#[test]
+fn a_standby_keeps_the_little_that_a_shorter_retention_removes_but_no_ordinary_deletion() {
+    let [east, west] = mirrored("--standby", &["log.retention.check.interval.ms=200"]);
+    east.run("topic create shortened --partitions 1 --config segment.ms=1");
+    east.run("topic create expiring --partitions 1 --config retention.bytes=100 --config segment.ms=1");
+    east.run("topic create app-sums-repartition --partitions 1");
+    let topics = ["shortened", "expiring", "app-sums-repartition"];
+    WAIT.until("the topics are copied", || topics.iter().all(|it| west.run("topic list").contains(it)));
+    // Each record has a segment of 69 bytes.
+    for (topic, value) in topics.iter().flat_map(|topic| ["a", "b", "c", "d"].map(|value| (topic, value))) {
+        east.run(&format!("produce {topic} -v {value}"));
+    }
+    west.cli.await_rows("topic offsets app-sums-repartition", &["offsets"], &json!([[4]]));
+    west.cli.await_rows("topic offsets shortened", &["offsets"], &json!([[4]]));
+    east.run("topic delete-records app-sums-repartition --before 2");
+    east.run("config set topic shortened retention.bytes=200");
+    for (topic, left) in topics.iter().zip([3, 2, 2]) {
+        west.cli.await_rows(&format!("topic offsets {topic}"), &["offsets"], &json!([[left]]));
+    }
+    assert_eq!(west.cli.rows("storage stray list", &["topic"]), json!([["shortened"]]));
+    assert_eq!(adopt_purge(&west, "saved", 1), ["a"]);
+}
+
 #[test]
 fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
     let [east, west] = mirrored("--standby", &["log.retention.check.interval.ms=200"]);
-    let adopt = |topic: &str, end_offset: i64| {
-        let strays = west.cli.rows("storage stray list", &["name", "end_offset", "topic_state"]);
-        let purged =
-            strays.as_array().unwrap().iter().filter(|row| row[1] == end_offset && row[2] == "purged");
-        let names: Vec<&str> = purged.map(|row| row[0].as_str().unwrap()).collect();
-        west.run(&format!("storage stray adopt {} --topic {topic} --execute", names.join(" ")));
-        values(&west, topic)
-    };
+    let adopt = |topic: &str, end_offset: i64| adopt_purge(&west, topic, end_offset);
     let former = values(&east, "t");
     east.run("config set topic t retention.ms=1");
     west.cli.await_rows("topic offsets t", &["offsets"], &json!([[0], [0]]));
@@ -223,4 +248,28 @@ fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
     east.run("topic delete t");
     WAIT.until("the topic is deleted", || west.cli.run("topic describe t").code != 0);
     assert_eq!(adopt("overtaken", 9), ["d"]);
+}
+
+#[test]
+fn saved_records_get_a_replica_on_a_broker_that_is_down_during_the_rejoin() {
+    let east = Node::cluster(1, &[&["cluster.id=east"][..], &SMALL].concat()).remove(0);
+    let mut nodes =
+        Node::cluster(3, &[&["cluster.id=west", "default.replication.factor=3"][..], &SMALL].concat());
+    let (primary, west) = (Cli(east.bootstrap()), Cli(nodes[0].bootstrap()));
+    primary.create("t", 1);
+    let file = east.dir.path().join("link.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", primary.0)).unwrap();
+    west.run(&format!("mirror create dr --standby --from {}", file.display())).out();
+    primary.produce("t", 0..2);
+    west.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
+    west.run("mirror pause dr").out();
+    primary.produce("t", 2..4);
+    west.run("mirror failover dr --force --execute").out();
+
+    nodes[2].stop();
+    west.run("mirror rejoin dr --execute").out();
+    nodes[2].launch();
+    WAIT.until("the saved records have three replicas", || {
+        nodes[0].leader_and_isr("_weir_saved_2").is_some_and(|(_, in_sync)| in_sync == 3)
+    });
 }

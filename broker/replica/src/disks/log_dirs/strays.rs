@@ -1,6 +1,7 @@
 //! Counts and describes the stray logs of a log dir. Replicas and operators create and remove them at any time, so the
 //! directory is the only record.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use super::{Dir, LogDirs};
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
 /// The segments of a purge move into their stray log within this time.
 const PURGE_MS_MAX: i64 = 20_000;
+/// Each purge of a partition is a directory, and some applications purge all the time.
+const PURGES_MAX: usize = 100;
 
 /// The result of the last count.
 #[derive(Debug, Default)]
@@ -48,8 +51,7 @@ struct Counted {
     purge: Option<Purge>,
 }
 
-/// Of the purges of a partition, only the largest and the newest stay, because Kafka Streams purges all the time. Without
-/// a present grace period, each has that of its time.
+/// A partition with too many purges loses the smallest ones. Without a present grace period, each has that of its time.
 fn expired_purges(
     strays: &[Counted],
     grace: Option<Duration>,
@@ -61,13 +63,12 @@ fn expired_purges(
         by_partition.entry((stray.topic_id, stray.log.partition)).or_default().push((stray, purge));
     }
     let mut expired = Vec::new();
-    for purges in by_partition.into_values() {
-        let largest = purges.iter().map(|(stray, purge)| (stray.bytes, purge.time_ms)).max();
-        let newest = purges.iter().map(|(_, purge)| purge.time_ms).max();
-        for (stray, Purge { time_ms, grace_ms, .. }) in purges {
+    for mut purges in by_partition.into_values() {
+        purges.sort_by_key(|(stray, purge)| Reverse((stray.bytes, purge.time_ms)));
+        for (rank, (stray, Purge { time_ms, grace_ms, .. })) in purges.into_iter().enumerate() {
             let grace_ms = grace.map_or(grace_ms, |it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX));
-            let is_wanted = Some((stray.bytes, time_ms)) == largest || Some(time_ms) == newest;
-            let kept_ms = if is_wanted && !needs_space { grace_ms.max(PURGE_MS_MAX) } else { PURGE_MS_MAX };
+            let kept_ms =
+                if rank < PURGES_MAX && !needs_space { grace_ms.max(PURGE_MS_MAX) } else { PURGE_MS_MAX };
             expired.extend((now_ms.saturating_sub(time_ms) >= kept_ms).then(|| stray.log.clone()));
         }
     }
@@ -171,25 +172,36 @@ impl Dir {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_largest_and_the_newest_purge_stay_for_the_grace_period_unless_space_is_needed() {
-        let stray = |(name, bytes, time_ms): (&str, u64, Option<i64>)| Counted {
+    fn stray((name, bytes, time_ms): (&str, u64, Option<i64>)) -> Counted {
+        Counted {
             log: UnassignedLog { path: name.into(), topic: "t".to_owned(), partition: 0 },
             topic_id: Some(Uuid(1)),
             bytes,
             purge: time_ms.map(|time_ms| Purge { time_ms, grace_ms: 100_000, start_offset: 0 }),
-        };
+        }
+    }
+
+    #[test]
+    fn a_partition_with_too_many_purges_loses_the_smallest() {
+        let mut strays = vec![stray(("small", 1, Some(5)))];
+        strays.extend((0..PURGES_MAX).map(|_| stray(("large", 9, Some(0)))));
+        assert_eq!(expired_purges(&strays, None, 40_000, false), [strays[0].log.clone()]);
+        assert_eq!(expired_purges(&strays[..PURGES_MAX], None, 40_000, false), []);
+    }
+
+    #[test]
+    fn each_purge_stays_for_the_grace_period_unless_space_is_needed() {
         let strays =
             [("large", 9, Some(0)), ("small", 5, Some(1)), ("new", 1, Some(30_000)), ("other", 1, None)];
         let expired = |now_ms, needs_space| {
             let logs = expired_purges(&strays.map(stray), None, now_ms, needs_space);
             Vec::from_iter(logs.iter().map(|it| it.path.display().to_string())).join(" ")
         };
-        assert_eq!(expired(40_000, false), "small");
+        assert_eq!(expired(40_000, false), "");
         assert_eq!(expired(40_000, true), "large small");
-        assert_eq!(expired(100_000, false), "large small");
+        assert_eq!(expired(100_001, false), "large small");
         assert_eq!(expired(130_000, false), "large small new");
         let raised = Some(Duration::from_secs(200));
-        assert_eq!(expired_purges(&strays.map(stray), raised, 130_000, false).len(), 1);
+        assert_eq!(expired_purges(&strays.map(stray), raised, 130_000, false).len(), 0);
     }
 }
