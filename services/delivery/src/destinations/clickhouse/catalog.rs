@@ -8,7 +8,7 @@ use super::types::{DELETED, POSITION, Types, VERSION, arguments, quoted};
 use crate::destination::Failure;
 use crate::destinations::keyed::Mark;
 use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{COLUMN_COMMENT, Dialect, Rules, TABLE_COMMENT, Table, TableColumn};
+use crate::destinations::tables::{COLUMN_COMMENT, Rules, TABLE_COMMENT, Table, TableColumn};
 
 /// The least number of parts whose tokens a table must remember.
 const WINDOW_MIN: u64 = 100;
@@ -119,8 +119,8 @@ impl ClickHouse {
             }
             let kind = match default_kind.as_str() {
                 _ if own_type.is_some() => Kind::Unwritable,
-                "" | "DEFAULT" => stored.types.kind(&sql_type),
-                "EPHEMERAL" if !self.is_keyed() => stored.types.kind(&sql_type),
+                "" | "DEFAULT" => stored.types.column_kind(&name, &sql_type),
+                "EPHEMERAL" if !self.is_keyed() => stored.types.column_kind(&name, &sql_type),
                 _ => Kind::Generated,
             };
             if self.is_keyed() && is_key == "1" {

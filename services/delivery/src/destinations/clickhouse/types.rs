@@ -26,7 +26,7 @@ const NESTING_MAX: usize = 32;
 pub(super) struct Types {
     /// The server's time zone, which applies to a column without one.
     pub(super) zone: String,
-    /// Null stands for the default in a type that is not `Nullable`.
+    /// Null stands for the default in a column or a tuple's member that is not `Nullable`.
     pub(super) has_null_as_default: bool,
     /// The setting `types.convert`.
     pub(super) converts: bool,
@@ -75,7 +75,7 @@ impl Dialect for Types {
     }
 
     fn kind(&self, sql_type: &str) -> Kind {
-        self.value_kind(sql_type, 0).unwrap_or_default()
+        self.column_kind("", sql_type)
     }
 
     fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
@@ -113,15 +113,22 @@ impl Dialect for Types {
 }
 
 impl Types {
-    /// None if deliveries cannot write the type.
-    fn value_kind(&self, sql_type: &str, depth: usize) -> Option<Kind> {
-        Some(match self.exact_kind(sql_type, depth)? {
-            kind @ Kind::Nullable(_) => kind,
-            kind if self.has_null_as_default => Kind::Defaulted(Box::new(kind)),
-            kind => kind,
-        })
+    /// The elements of a `Nested` column are the members of objects, so they have a default too.
+    pub(super) fn column_kind(&self, name: &str, sql_type: &str) -> Kind {
+        match self.exact_kind(sql_type, 0) {
+            Some(Kind::Array(member)) if name.contains('.') => {
+                self.with_default(Kind::Array(Box::new(self.with_default(*member))))
+            }
+            kind => kind.map(|it| self.with_default(it)).unwrap_or_default(),
+        }
     }
 
+    fn with_default(&self, kind: Kind) -> Kind {
+        let has_default = self.has_null_as_default && !matches!(kind, Kind::Nullable(_));
+        if has_default { Kind::Defaulted(Box::new(kind)) } else { kind }
+    }
+
+    /// None if deliveries cannot write the type.
     fn exact_kind(&self, sql_type: &str, depth: usize) -> Option<Kind> {
         if depth > NESTING_MAX {
             return None;
@@ -129,7 +136,7 @@ impl Types {
         let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
         let arguments = arguments(rest);
         let exact = |inner: &str| self.exact_kind(inner, depth + 1);
-        let value = |inner: &str| self.value_kind(inner, depth + 1);
+        let value = |inner: &str| exact(inner).map(|it| self.with_default(it));
         let tuple = || {
             let members =
                 arguments.iter().map(|it| member(it)).map(|(name, kind)| Some((name, value(kind)?)));
@@ -137,9 +144,9 @@ impl Types {
         };
         Some(match (head, &arguments[..]) {
             ("Nullable", [inner]) => Kind::Nullable(Box::new(exact(inner)?)),
-            ("Array", [inner]) => Kind::Array(Box::new(value(inner)?)),
+            ("Array", [inner]) => Kind::Array(Box::new(exact(inner)?)),
             ("LowCardinality", [inner]) | ("SimpleAggregateFunction", [_, inner]) => exact(inner)?,
-            ("Map", [key, inner]) => Kind::Map(Box::new([exact(key)?, value(inner)?])),
+            ("Map", [key, inner]) => Kind::Map(Box::new([exact(key)?, exact(inner)?])),
             ("Tuple", _) => tuple()?,
             ("Nested", _) => Kind::Array(Box::new(tuple()?)),
             ("JSON", _) => Kind::JsonObject,

@@ -362,7 +362,12 @@ fn json_object<'a>(value: &'a Value<'_>) -> Converted<Cow<'a, str>> {
 fn tuple<'a>(value: &'a Value<'_>, members: &[(String, Kind)], rounds: bool) -> Converted<Vec<Cell<'a>>> {
     match value {
         Value::List(items) if items.len() == members.len() => {
-            members.iter().zip(items).map(|((_, kind), item)| kind.cell(item, rounds)).collect()
+            // A default would change the list.
+            let cell = |kind: &Kind, item| match kind {
+                Kind::Defaulted(kind) => kind.cell(item, rounds),
+                kind => kind.cell(item, rounds),
+            };
+            members.iter().zip(items).map(|((_, kind), item)| cell(kind, item)).collect()
         }
         Value::Struct(fields) if fields.iter().all(|(name, _)| members.iter().any(|it| it.0 == *name)) => {
             let member = |name: &str| rows::field(fields, name).unwrap_or(&Value::Null);

@@ -24,7 +24,7 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
     let rows = [
         r#"{"id":0,"flag":true,"codes":["a"],"m":{"k":[1,1]},"t":{"a":true}}"#,
         r#"{"id":1,"at":"2024-01-02 10:00:00","ms":["2024-07-01 01:02:03.004"],"j":{"a":{"b":1}},"s":5,"p":[1,2]}"#,
-        r#"{"id":2,"t":{"b, c":"x","a":1},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":[null]}"#,
+        r#"{"id":2,"t":{"b, c":"x","a":1},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":null}"#,
         r#"{"id":3,"user":{"name":"Ann"},"items":{"sku":["a"],"n":[2]}}"#,
         r#"{"id":4,"user.name":"Bo","items.sku":["b"],"items.n":[3]}"#,
     ];
@@ -168,4 +168,29 @@ async fn a_long_fraction_widens_its_column_and_a_distant_time_names_the_remedy()
         server.open_with("numbers", &[("overflow.column", "none"), ("column.types", "n:string")]);
     let rejections = destination.write(&second).await.unwrap();
     assert_eq!(rejections.iter().filter(|it| it.reason.contains("ALTER TABLE")).count(), 2, "{rejections:?}");
+}
+
+#[tokio::test]
+async fn a_list_or_a_map_with_a_null_that_its_column_lacks_is_put_aside_or_rejected() {
+    let Some(server) = Server::start() else { return };
+    let columns = "id Int8, a Array(Array(Int8)), m Map(String, Int8), p Point, n Array(Nullable(Int8))";
+    let rows = [
+        r#"{"id":0,"a":null,"n":[1,null]}"#,
+        r#"{"id":1,"a":[[1,null]]}"#,
+        r#"{"id":2,"a":[null]}"#,
+        r#"{"id":3,"m":{"k":null}}"#,
+        r#"{"id":4,"p":[1,null]}"#,
+    ];
+    let batch = batch_of(0, 0, &rows);
+    server.execute(&format!("CREATE TABLE strict ({columns}) ENGINE = Memory"));
+    let rejections = server.open_with("strict", &[AT_LEAST_ONCE]).write(&batch).await.unwrap();
+    assert_eq!(indexes(&rejections), [1, 2, 3, 4]);
+    assert_eq!(server.sql("SELECT a, n FROM strict"), "[]|[1,NULL]\n");
+    server.execute(&format!("CREATE TABLE aside ({columns}, _overflow String) ENGINE = Memory"));
+    assert_eq!(server.open_with("aside", &[AT_LEAST_ONCE]).write(&batch).await, Ok(vec![]));
+    assert_eq!(
+        server.sql("SELECT a, _overflow FROM aside WHERE id > 0 ORDER BY id").lines().collect::<Vec<_>>(),
+        [r#"[]|{"a":[[1,null]]}"#, r#"[]|{"a":[null]}"#, r#"[]|{"m":{"k":null}}"#, r#"[]|{"p":[1,null]}"#]
+    );
+    assert_eq!(batch.overflows.counts(|_| true)["a"], 2);
 }
