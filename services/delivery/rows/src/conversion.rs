@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use schemas::decimal::Number;
 
-use crate::column::PRECISION_MAX;
+use crate::column::{PRECISION_MAX, position_of};
 use crate::fit::{DAY_MICROS, decimal, parse_nanos};
 use crate::number::{parse_number, unscaled_of_text};
 use crate::{Type, Value};
@@ -29,6 +29,23 @@ impl Value<'_> {
                 is_same.then_some(value)
             }
             _ => None,
+        }
+    }
+
+    /// Whether `Declarations::convert` has given each declared part its type. A time may have nanoseconds.
+    pub fn has_declared_type(&self, kind: &Type, ignores_case: bool) -> bool {
+        let has = |part: &Value<'_>, kind| part.has_declared_type(kind, ignores_case);
+        match (self, kind) {
+            (Value::Struct(row), Type::Struct(fields)) => fields.iter().all(|it| {
+                position_of(row, &it.name, ignores_case).is_none_or(|at| has(&row[at].1, &it.kind))
+            }),
+            (Value::Null, _) | (_, Type::Json | Type::Struct(_)) => true,
+            (Value::List(items), Type::List(element)) => items.iter().all(|it| has(it, &element.kind)),
+            (Value::Map(entries), Type::Map(entry)) => {
+                entries.iter().all(|(key, it)| has(key, &entry[0].kind) && has(it, &entry[1].kind))
+            }
+            (Value::String(_), Type::Time | Type::Timestamp { .. }) => self.rounded(kind).is_some(),
+            _ => self.fit_primitive(kind).is_some(),
         }
     }
 

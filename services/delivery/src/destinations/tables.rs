@@ -206,15 +206,19 @@ impl Table {
     pub(super) fn check_declarations(&self, dialect: &dyn Dialect, rules: &Rules) -> Result<(), Failure> {
         for Column { name, kind, .. } in &rules.fitting.declared {
             let Some(at) = self.find(rules, &dialect.column_name(name)) else { continue };
-            let TableColumn { sql_type, is_added, kind: stored, .. } = &self.columns[at];
+            let TableColumn { sql_type, is_added, is_widenable, kind: stored, .. } = &self.columns[at];
             let wanted = dialect.new_type(Some(kind), self.is_key(at));
-            let is_widened =
-                self.columns[at].is_widenable && dialect.common_type(sql_type, &wanted).is_some();
-            let holds_it = match (stored.row_type(), dialect.kind(&wanted).row_type()) {
-                (Type::Json | Type::String, _) | (Type::Double, Type::Long) => true,
+            let may_widen = rules.has_new_defaults && rules.growth == Growth::AddAndWiden && !self.is_fixed;
+            let is_widened = may_widen && *is_widenable && dialect.common_type(sql_type, &wanted).is_some();
+            let has_it = match (stored.without_null(), dialect.kind(&wanted).without_null()) {
+                (Kind::Integer { bytes, .. }, Kind::Integer { bytes: needed, .. }) => bytes >= needed,
+                (Kind::Timestamp { .. }, _) => *sql_type == wanted,
+                (stored, wanted) if stored.row_type() == Type::Double => {
+                    matches!(wanted.row_type(), Type::Long | Type::Double)
+                }
                 (stored, wanted) => stored == wanted,
             };
-            if *is_added && !is_widened && !holds_it {
+            if *is_added && !is_widened && !has_it {
                 return Err(Failure::Refused(format!(
                     "the column {name:?} has the type {sql_type}, and column.types needs ALTER TABLE or a new table to \
                      give it the type {wanted}"
@@ -234,6 +238,11 @@ impl Table {
             |at: &usize| rules.fitting.ignores_case || !rules.has_new_defaults && !self.columns[*at].is_added;
         self.position(name)
             .or_else(|| self.lower_positions.get(&name.to_lowercase()).copied().filter(is_allowed))
+    }
+
+    /// The name of the column that `find` returns, or else `name`.
+    pub(super) fn column_name<'n>(&'n self, rules: &Rules, name: &'n str) -> &'n str {
+        self.find(rules, name).map_or(name, |at| &self.columns[at].name)
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -308,6 +317,9 @@ impl Table {
         // Rounding would merge different keys.
         reading.rounds = reading.rounds && !is_key();
         let cell = dialect.cell(column, value, reading)?;
+        if self.lacks_declared_parts(dialect, rules, column, value) {
+            return Err("a part of it does not have its type in column.types");
+        }
         let is_converted = match (column.kind.without_null(), value) {
             (Kind::Integer { .. } | Kind::Decimal(_) | Kind::Float | Kind::Double, Value::String(text)) => {
                 if column.is_added && !cell.is_written_as(text) {
@@ -332,6 +344,23 @@ impl Table {
             return Err("it has another type, and types.convert=false");
         }
         Ok(cell)
+    }
+
+    /// A column of JSON takes any value, so its type does not enforce the declarations for the parts of a value.
+    fn lacks_declared_parts(
+        &self,
+        dialect: &dyn Dialect,
+        rules: &Rules,
+        column: &TableColumn,
+        value: &Value<'_>,
+    ) -> bool {
+        let mut nested = rules.fitting.declared.iter().filter(|it| column.is_added && it.kind.is_nested());
+        nested.any(|Column { name, kind, .. }| {
+            let name = dialect.column_name(name);
+            column.kind.row_type() == Type::Json
+                && self.column_name(rules, &name) == column.name
+                && !value.has_declared_type(kind, rules.fitting.ignores_case)
+        })
     }
 }
 

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use delivery::batch::{Batch, Decoded, Decoder, Record};
+use delivery::decoding::{Decoding, Settings};
 use delivery::destination::{Context, Destination, Rejection};
 use delivery::destinations::endpoint::Endpoint;
 use delivery::options::{Options, SettingError};
@@ -76,6 +77,13 @@ fn truncate_of_one_topic() -> [Batch; 3] {
 fn tombstone_first() -> [Batch; 2] {
     let tombstone = support::batch(0, vec![support::record(1, 0, Some("5"), None)]);
     [tombstone, keyed_batch(1, &["4|", r#"5|{"id":5}"#, r#"6|{"id":6}"#])]
+}
+
+/// The batch with a decoder that applies the `column.types` of these settings.
+async fn declared(settings: &[(&str, &str)], batch: Batch) -> Batch {
+    let settings = Settings::new(&mut Options::new(settings.iter().copied())).unwrap();
+    let decoder = Decoding::new("events", settings, None).decoder(&batch.records).await.unwrap();
+    Batch { decoder: Box::new(decoder), ..batch }
 }
 
 fn stopping(batch: Batch) -> Batch {

@@ -198,13 +198,10 @@ impl Draft<'_> {
         added.iter().for_each(|column| self.table.push(column.clone()));
     }
 
-    fn column_name(&self, name: &str) -> String {
-        self.table.find(self.rules, name).map_or(name, |at| &self.table.columns[at].name).to_owned()
-    }
-
     /// The sorted columns of a record's key.
     fn key(&self, key: &Row<'_>) -> Result<Vec<String>, RowError> {
-        let mut names: Vec<_> = key.iter().map(|(name, _)| self.column_name(name)).collect();
+        let mut names: Vec<_> =
+            key.iter().map(|(name, _)| self.table.column_name(self.rules, name).to_owned()).collect();
         names.sort_unstable();
         let expected = &self.table.key;
         if self.table.exists() && *expected != names {
@@ -220,6 +217,7 @@ impl Draft<'_> {
     fn overflow_name(&self) -> Option<String> {
         let name = self.dialect.column_name(self.rules.fitting.overflow.as_ref()?);
         let may_add = (self.table.is_own || !self.table.exists()) && self.growth().adds();
-        (may_add || self.table.find(self.rules, &name).is_some()).then(|| self.column_name(&name))
+        (may_add || self.table.find(self.rules, &name).is_some())
+            .then(|| self.table.column_name(self.rules, &name).to_owned())
     }
 }

@@ -8,7 +8,7 @@ use delivery::destination::Failure;
 use rows::{Row, RowError, Value};
 
 use super::Server;
-use crate::sinks::{indexes, stopping};
+use crate::sinks::{NEW, declared, indexes, stopping};
 use crate::support::batch_of;
 
 const AT_LEAST_ONCE: (&str, &str) = ("guarantee", "at-least-once");
@@ -193,4 +193,24 @@ async fn a_list_or_a_map_with_a_null_that_its_column_lacks_is_put_aside_or_rejec
         [r#"[]|{"a":[[1,null]]}"#, r#"[]|{"a":[null]}"#, r#"[]|{"m":{"k":null}}"#, r#"[]|{"p":[1,null]}"#]
     );
     assert_eq!(batch.overflows.counts(|_| true)["a"], 2);
+}
+
+#[tokio::test]
+async fn a_declaration_takes_effect_or_is_refused() {
+    let Some(server) = Server::start() else { return };
+    let first = batch_of(0, 0, &[r#"{"id":0,"s":"1","o":{"n":1}}"#]);
+    assert_eq!(server.open_with("t", &[]).write(&first).await, Ok(vec![]));
+    for types in ["s:long", "s:timestamptz(ms)", "o:double"] {
+        let refusal = server.open_with("t", &[("column.types", types)]).check_declarations().await;
+        assert!(refusal.is_err_and(|why| why.to_string().contains("ALTER TABLE")), "{types}");
+    }
+    let settings = [NEW, ("column.types", "id:int, s:string, o.n:long")];
+    let mut destination = server.open_with("t", &settings);
+    assert_eq!(destination.check_declarations().await, Ok(()));
+    let batch = batch_of(1, 1, &[r#"{"id":1,"o":{"n":"007"}}"#, r#"{"id":2,"o":{"n":9.6}}"#]);
+    assert_eq!(destination.write(&declared(&settings, batch).await).await, Ok(vec![]));
+    assert_eq!(
+        server.sql("SELECT o, _overflow FROM t WHERE id > 0 ORDER BY id").lines().collect::<Vec<_>>(),
+        [r#"{"n":7}|\N"#, r#"\N|{"o":{"n":9.6}}"#]
+    );
 }

@@ -1,17 +1,14 @@
 //! How values reach new and existing tables of a real PostgreSQL.
 
 use admin::deliveries::{Description, OverflowedField};
-use delivery::batch::Batch;
-use delivery::decoding::{Decoding, Settings};
 use delivery::destination::Failure;
 use delivery::destinations::postgres;
-use delivery::options::Options;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::changes::keyed;
 use super::{DEBEZIUM, NEW, PASSWORD, Server, UPSERT, open};
-use crate::sinks::indexes;
+use crate::sinks::{declared, indexes};
 use crate::support::{batch, batch_of};
 
 #[tokio::test]
@@ -337,10 +334,31 @@ async fn the_statements_of_an_overflow_problem_bring_the_values_into_their_colum
 async fn a_declaration_leaves_a_field_alone_whose_name_differs_in_case() {
     let Some(server) = Server::start() else { return };
     let settings = [NEW, ("column.types", "E:timestamptz(ms)")];
-    let decoding = Settings::new(&mut Options::new(settings)).unwrap();
-    let batch = batch_of(0, 0, &[r#"{"e":"trade","E":1672515782136}"#]);
-    let decoder = Decoding::new("events", decoding, None).decoder(&batch.records).await.unwrap();
-    let batch = Batch { decoder: Box::new(decoder), ..batch };
+    let batch = declared(&settings, batch_of(0, 0, &[r#"{"e":"trade","E":1672515782136}"#])).await;
     assert_eq!(open(server.port, "trades", &settings).write(&batch).await, Ok(vec![]));
     assert_eq!(server.sql(r#"SELECT e, pg_typeof("E") FROM trades"#).await, "trade|timestamp with time zone");
+}
+
+#[tokio::test]
+async fn a_declaration_takes_effect_or_is_refused() {
+    let Some(server) = Server::start() else { return };
+    let first = batch_of(0, 0, &[r#"{"id":0,"s":"1","o":{"n":1},"x":1.5}"#]);
+    assert_eq!(open(server.port, "t", &[NEW]).write(&first).await, Ok(vec![]));
+    for types in ["s:long", "s:timestamptz(ms)", "s:json", "s.n:long", "o:long", "o:string", "o:binary"] {
+        let refusal = open(server.port, "t", &[NEW, ("column.types", types)]).check_declarations().await;
+        assert!(refusal.is_err_and(|why| why.to_string().contains("ALTER TABLE")), "{types}");
+    }
+    let fixed = [NEW, ("column.types", "id:string"), ("schema.evolution", "add")];
+    assert!(open(server.port, "t", &fixed).check_declarations().await.is_err());
+    let settings = [NEW, ("column.types", "id:string, s:string, x:double, o.n:long, o.at:timestamptz(ms)")];
+    let mut destination = open(server.port, "t", &settings);
+    assert_eq!(destination.check_declarations().await, Ok(()));
+    let values = [r#"{"id":1,"o":{"n":"007","at":0}}"#, r#"{"id":2,"o":{"n":9.6,"other":1}}"#];
+    let batch = declared(&settings, batch_of(1, 1, &values)).await;
+    assert_eq!(destination.write(&batch).await, Ok(vec![]));
+    assert_eq!(
+        server.sql("SELECT o, _overflow FROM t WHERE id > '0' ORDER BY id").await,
+        r#"{"n": 7, "at": "1970-01-01T00:00:00Z"}|-;-|{"o": {"n": 9.6, "other": 1}}"#
+    );
+    assert_eq!(batch.overflows.counts(|_| true)["o"], 1);
 }
