@@ -377,3 +377,19 @@ async fn key_fields_match_without_case() {
     assert_eq!(open(server.port, "twins", &settings).write(&batch).await, Ok(vec![]));
     assert_eq!(server.sql("TABLE twins").await, "7|7");
 }
+
+#[tokio::test]
+async fn a_key_with_leading_zeros_does_not_replace_the_row_of_its_number() {
+    let Some(server) = Server::start() else { return };
+    let values = [r#"{"id":7,"name":"bolt"}"#, r#"{"id":"007","name":"nut"}"#];
+    for size in [1, 2] {
+        let table = format!("parts_{size}");
+        let mut destination = open(server.port, &table, &[UPSERT, &[("key.fields", "id")]].concat());
+        let mut rejections = Vec::new();
+        for (part, number) in values.chunks(size).zip(0..) {
+            rejections.extend(destination.write(&batch_of(number, number as i64, part)).await.unwrap());
+        }
+        assert!(matches!(&rejections[..], [it] if it.reason.contains("would change")), "{rejections:?}");
+        assert_eq!(server.sql(&format!("TABLE {table}")).await, "7|bolt");
+    }
+}
