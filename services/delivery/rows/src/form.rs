@@ -20,6 +20,37 @@ pub enum Form {
     Flag,
 }
 
+impl Column {
+    /// Whether the field or one of its parts is a union of several types.
+    pub fn has_union(&self) -> bool {
+        self.form == Form::Union || self.kind.children().iter().any(Column::has_union)
+    }
+
+    /// Replaces each union in a value of this field with the value of its branch.
+    pub fn unwrap_unions(&self, value: &mut Value<'_>) {
+        match (&mut *value, &self.kind) {
+            (Value::Struct(row), Type::Struct(fields)) => {
+                let mut next = 0;
+                for (name, part) in row.iter_mut() {
+                    if let Some(at) = find_from(fields, &mut next, |it| is_same_name(&it.name, name)) {
+                        fields[at].unwrap_unions(part);
+                    }
+                }
+                if let Some((_, chosen)) = row.pop_if(|_| self.form == Form::Union) {
+                    *value = chosen;
+                }
+            }
+            (Value::List(items), Type::List(element)) => {
+                items.iter_mut().for_each(|it| element.unwrap_unions(it))
+            }
+            (Value::Map(entries), Type::Map(entry)) => {
+                entries.iter_mut().for_each(|it| entry[1].unwrap_unions(&mut it.1))
+            }
+            _ => {}
+        }
+    }
+}
+
 /// Fields in `key` stay as they are, so that no two keys become equal.
 pub fn keep_forms(row: &mut Row<'_>, schema: &[Column], stored: &[Column], key: &[String]) {
     let (mut next_value, mut next_column) = (0, 0);

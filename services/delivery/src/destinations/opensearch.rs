@@ -5,6 +5,7 @@
 
 mod bulk;
 mod documents;
+mod forms;
 mod positions;
 mod preview;
 mod round;
@@ -15,7 +16,8 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use host::Host;
 
-use self::documents::{Documents, Step, Target, check_index};
+use self::documents::{Documents, Edit, Step, Target, check_index};
+use self::forms::Forms;
 use self::positions::Positions;
 use self::round::{Round, Store};
 use self::server::Server;
@@ -56,6 +58,8 @@ struct OpenSearch {
     documents: Documents,
     store: Store,
     progress: Progress,
+    /// A schema has had a union. Until then, no record needs the mapping of its index.
+    has_unions: bool,
 }
 
 /// Lets the next attempt at a batch continue. It changes only between requests, so a write may be cancelled.
@@ -107,7 +111,13 @@ pub fn open(
         has_routing: documents.routing.is_some(),
         pipeline: pipeline.unwrap_or_default(),
     };
-    Ok(Box::new(OpenSearch { host: context.host.clone(), documents, store, progress: Progress::default() }))
+    Ok(Box::new(OpenSearch {
+        host: context.host.clone(),
+        documents,
+        store,
+        progress: Progress::default(),
+        has_unions: false,
+    }))
 }
 
 impl OpenSearch {
@@ -117,9 +127,10 @@ impl OpenSearch {
             self.progress = Progress { batch: id, ..Progress::default() };
         }
         self.progress.steps_max = usize::MAX;
+        let mut forms = Forms::default();
         loop {
             self.finish_round(batch).await?;
-            self.decode(batch).await;
+            self.decode(batch, &mut forms).await?;
             if self.progress.steps.is_empty() {
                 break;
             }
@@ -129,7 +140,7 @@ impl OpenSearch {
         Ok(std::mem::take(&mut self.progress).rejections.finish())
     }
 
-    async fn decode(&mut self, batch: &Batch) {
+    async fn decode(&mut self, batch: &Batch, forms: &mut Forms) -> Result<(), Failure> {
         let limits = self.store.server.limits;
         let Progress { next, versions, steps, rejections, .. } = &mut self.progress;
         let size_of = |steps: &[Step]| steps.iter().map(|it| it.document.len()).sum::<usize>();
@@ -140,7 +151,16 @@ impl OpenSearch {
                 break;
             }
             share_thread(*next).await;
-            match self.documents.steps(batch, *next, versions) {
+            let mut edit = self.documents.edit(batch, *next);
+            self.has_unions |= self.store.pipeline.is_empty() && edit.as_ref().is_ok_and(Edit::has_union);
+            if let Some(edit) = edit.as_mut().ok().filter(|_| self.has_unions) {
+                // The earlier documents may add to the mapping.
+                if forms.lacks(edit) && steps.iter().any(|it| it.target.index == edit.index) {
+                    break;
+                }
+                forms.apply(&self.store.server, edit).await?;
+            }
+            match edit.and_then(|edit| self.documents.steps(batch, edit, versions)) {
                 Ok(new) => {
                     size += size_of(&new);
                     steps.extend(new);
@@ -150,6 +170,7 @@ impl OpenSearch {
             *next += 1;
         }
         steps.retain(|step| rejections.allows(step.record));
+        Ok(())
     }
 
     async fn start_round(&mut self, batch: &Batch) -> Result<(), Failure> {

@@ -24,6 +24,8 @@ use cell::{Cell, Converted, Kind};
 pub(super) const TABLE_COMMENT: &str = "Created by Weir";
 /// Only a column with this comment is widened. The types of other columns are the user's choice.
 pub(super) const COLUMN_COMMENT: &str = "Added by Weir, which widens its type if a value needs it";
+/// Replaces `COLUMN_COMMENT` for a column with `TableColumn::has_plain_unions`.
+pub(super) const JSON_COMMENT: &str = "Added by Weir for JSON without the names of branches";
 /// How often a write plans again, because it or another task has changed the table.
 pub(super) const PLANS_MAX: usize = 8;
 /// For a key with 38 digits, a sign and a point.
@@ -151,6 +153,8 @@ pub(super) struct TableColumn {
     pub(super) is_widenable: bool,
     /// It was not created for nested values. ClickHouse has one type for text, bytes and JSON.
     pub(super) is_scalar: bool,
+    /// It was created for a nested field without a union. A part that becomes one later keeps its form.
+    pub(super) has_plain_unions: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -198,6 +202,13 @@ impl Table {
         if let Some(schema) = schema {
             let key: Vec<_> = key.iter().map(|(name, _)| name.to_string()).collect();
             rows::keep_forms(row, schema, &self.row_columns, &key);
+            for field in schema.iter().filter(|it| it.has_union()) {
+                if self.find(rules, &field.name).is_some_and(|at| self.columns[at].has_plain_unions)
+                    && let Some((_, value)) = row.iter_mut().find(|it| it.0 == field.name)
+                {
+                    field.unwrap_unions(value);
+                }
+            }
         }
         dialect.spread(self, rules, row);
         Ok((change, position))
@@ -391,6 +402,11 @@ impl Table {
 }
 
 impl TableColumn {
+    /// For a column that a delivery adds.
+    pub(super) fn comment(&self) -> &'static str {
+        if self.has_plain_unions { JSON_COMMENT } else { COLUMN_COMMENT }
+    }
+
     fn misfit(&self, why: &str) -> Fault {
         Fault::new(format!("the value does not fit its column ({}): {why}", self.sql_type))
     }

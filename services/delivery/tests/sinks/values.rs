@@ -136,9 +136,34 @@ impl Topic {
         Topic { records, ..Topic::of_history("unrelated".to_owned(), &versions, true, Dice(0)) }
     }
 
+    /// The fields `s` and `l` of the record `v` become unions in the second of two versions. `order` has the version
+    /// of each record, and all records have the value `{"s": "paid", "l": [7]}`.
+    pub(super) fn of_nested_unions(order: &[u8]) -> Topic {
+        let versions: [Version; 2] = [
+            (
+                r#"{"type":"record","name":"V","fields":[{"name":"s","type":["null","string"]},
+                    {"name":"l","type":{"type":"array","items":"int"}}]}"#,
+                b"\x02\x08paid\x02\x0e\0",
+                || json!({"s": "paid", "l": [7]}),
+            ),
+            (
+                r#"{"type":"record","name":"V","fields":[{"name":"s","type":["null","string","long"]},
+                    {"name":"l","type":{"type":"array","items":["int","string"]}}]}"#,
+                b"\x02\x08paid\x02\0\x0e\0",
+                || json!({"s": "paid", "l": [7]}),
+            ),
+        ];
+        let record = |(id, at): (u8, &u8)| {
+            let (_, bytes, expected) = versions[usize::from(*at)];
+            ([&[0, 0, 0, 0, at + 1, 2 * id], bytes].concat(), json!({"id": id, "v": expected()}))
+        };
+        let records = (0..).zip(order).map(record).collect();
+        Topic { records, ..Topic::of_history("unions".to_owned(), &versions, true, Dice(0)) }
+    }
+
     /// `WEIR_SIM_SEEDS` changes the number of seeds.
     pub(super) fn all() -> Vec<Topic> {
-        let mut topics = Vec::new();
+        let mut topics = vec![Topic::of_nested_unions(&[0, 1, 1, 0, 1, 0, 1, 1, 1, 0, 1, 1])];
         for seed in host::sim::seeds(1) {
             topics.extend((0..3).map(|at| Topic::of_json(3 * seed + at)));
             for (at, versions) in AVRO.iter().chain(&PROTOBUF).enumerate() {

@@ -8,7 +8,7 @@ use super::types::{DELETED, POSITION, Types, VERSION, arguments, quoted};
 use crate::destination::Failure;
 use crate::destinations::keyed::Mark;
 use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{COLUMN_COMMENT, Rules, TABLE_COMMENT, Table, TableColumn};
+use crate::destinations::tables::{COLUMN_COMMENT, JSON_COMMENT, Rules, TABLE_COMMENT, Table, TableColumn};
 
 /// The least number of parts whose tokens a table must remember.
 const WINDOW_MIN: u64 = 100;
@@ -128,7 +128,7 @@ impl ClickHouse {
                 stored.table.key.push(name.clone());
             }
             stored.types.parents.extend(name.match_indices('.').map(|(at, _)| name[..at].to_owned()));
-            let is_added = comment == COLUMN_COMMENT || comment == TEXT_COMMENT;
+            let is_added = [COLUMN_COMMENT, TEXT_COMMENT, JSON_COMMENT].contains(&comment.as_str());
             let has_default = !default_kind.is_empty();
             let is_widenable = is_added && is_key != "1" && is_partitioning != "1";
             stored.table.push(TableColumn {
@@ -139,6 +139,7 @@ impl ClickHouse {
                 is_added,
                 is_widenable,
                 is_scalar: comment == TEXT_COMMENT,
+                has_plain_unions: comment == JSON_COMMENT,
                 ..Default::default()
             });
         }
@@ -233,8 +234,9 @@ impl ClickHouse {
     }
 
     /// Of a column that a delivery adds or widens.
-    fn definition(&self, TableColumn { name, sql_type, is_scalar, .. }: &TableColumn) -> String {
-        let comment = if *is_scalar && sql_type.contains("String") { TEXT_COMMENT } else { COLUMN_COMMENT };
+    fn definition(&self, column: &TableColumn) -> String {
+        let TableColumn { name, sql_type, is_scalar, .. } = column;
+        let comment = if *is_scalar && sql_type.contains("String") { TEXT_COMMENT } else { column.comment() };
         let comment =
             if self.rules.has_new_defaults { format!(" COMMENT '{comment}'") } else { String::new() };
         format!("{} {sql_type}{comment}", quoted(name, '`'))

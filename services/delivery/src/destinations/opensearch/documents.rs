@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use protocol::CollectMap;
-use rows::{Path, Row, RowError, Value};
+use rows::{Column, Path, Row, RowError, Value};
 
 use super::{HAS_KEY, INDEX, MERGES, ROUTING_FIELD, TIMESTAMP_FIELD};
 use crate::allowed::AllowedDestinations;
 use crate::batch::{Batch, Record};
-use crate::changes::{Change, Changes, Mode};
+use crate::changes::{Change, Changes, Mode, Position};
 use crate::destination::Context;
 use crate::destinations::keyed::{Mark, Versions};
 use crate::destinations::template::{Template, time_ms};
@@ -103,6 +103,28 @@ fn merge<'a>(stored: &mut Row<'a>, new: Row<'a>) {
             (Value::Struct(inner), Value::Struct(fields)) => merge(inner, fields),
             (old, value) => *old = value,
         }
+    }
+}
+
+/// The change of a record, and its index.
+pub(super) struct Edit<'a> {
+    /// In `Batch::records`.
+    record: usize,
+    pub(super) change: Change<'a>,
+    position: Position,
+    pub(super) index: String,
+}
+
+impl<'a> Edit<'a> {
+    pub(super) fn schema(&self) -> Option<&'a [Column]> {
+        match self.change {
+            Change::Append { columns, .. } | Change::Upsert { columns, .. } => columns,
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_union(&self) -> bool {
+        self.schema().unwrap_or_default().iter().any(Column::has_union)
     }
 }
 
@@ -223,20 +245,26 @@ impl Documents {
         })
     }
 
+    pub(super) fn edit<'a>(&self, batch: &'a Batch, at: usize) -> Result<Edit<'a>, RowError> {
+        let record = &batch.records[at];
+        let (change, position) = self.changes.ordered(&*batch.decoder, record)?;
+        let index = match &change {
+            Change::Skip => String::new(),
+            Change::Append { row, .. } => self.index_of(batch, record, row)?,
+            _ => self.index_of(batch, record, &Row::new())?,
+        };
+        Ok(Edit { record: at, change, position, index })
+    }
+
     /// None, one, or two for a move.
     pub(super) fn steps(
         &self,
         batch: &Batch,
-        at: usize,
+        edit: Edit<'_>,
         versions: &mut Versions,
     ) -> Result<Vec<Step>, RowError> {
+        let Edit { record: at, change, position, index } = edit;
         let record = &batch.records[at];
-        let (change, position) = self.changes.ordered(&*batch.decoder, record)?;
-        let index = match &change {
-            Change::Skip => return Ok(Vec::new()),
-            Change::Append { row, .. } => self.index_of(batch, record, row)?,
-            _ => self.index_of(batch, record, &Row::new())?,
-        };
         let mut step = |operation, id: String| {
             let lowest = batch.plan.version(record);
             let version = match operation {

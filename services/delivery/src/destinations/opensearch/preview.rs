@@ -7,7 +7,9 @@ use serde_json::{Value as Json, json};
 
 use super::OpenSearch;
 use super::bulk::Action;
-use super::documents::{Operation, Step, Target};
+use super::documents::{Edit, Operation, Step, Target};
+use super::forms::Forms;
+use super::server::has_pipeline;
 use crate::batch::{Batch, share_thread};
 use crate::destination::{Failure, Forecast, ForecastColumn, Rejection};
 use crate::destinations::keyed::Versions;
@@ -30,10 +32,18 @@ fn fields(mapping: &Json, prefix: &str) -> BTreeSet<(String, String)> {
 impl OpenSearch {
     pub(super) async fn forecast(&self, batch: &Batch) -> Result<Forecast, Failure> {
         let mut forecast = Forecast::default();
+        let mut forms = Forms::default();
         let mut by_index: BTreeMap<String, Vec<Step>> = BTreeMap::new();
         for index in 0..batch.records.len() {
             share_thread(index).await;
-            match self.document(batch, index) {
+            let mut edit = self.documents.edit(batch, index);
+            if let Ok(edit) = &mut edit
+                && edit.has_union()
+                && self.store.pipeline.is_empty()
+            {
+                forms.apply(&self.store.server, edit).await?;
+            }
+            match edit.and_then(|edit| self.document(batch, edit)) {
                 Ok(Some(step)) => by_index.entry(step.target.index.clone()).or_default().push(step),
                 Ok(None) => {}
                 Err(why) => forecast.rejections.push(Rejection { index, reason: why.0 }),
@@ -56,8 +66,8 @@ impl OpenSearch {
         Ok(forecast)
     }
 
-    fn document(&self, batch: &Batch, index: usize) -> Result<Option<Step>, rows::RowError> {
-        let last = self.documents.steps(batch, index, &mut Versions::default())?.pop();
+    fn document(&self, batch: &Batch, edit: Edit<'_>) -> Result<Option<Step>, rows::RowError> {
+        let last = self.documents.steps(batch, edit, &mut Versions::default())?.pop();
         let Some(step) = last.filter(|it| !matches!(it.operation, Operation::Delete | Operation::Truncate))
         else {
             return Ok(None);
@@ -67,18 +77,6 @@ impl OpenSearch {
         Ok(Some(step))
     }
 
-    /// The settings and mappings of an index, of the latest one behind an alias, or of the template for a new one.
-    async fn definition(&self, index: &str) -> Result<Json, Failure> {
-        let server = &self.store.server;
-        let response = server.send(Method::GET, &format!("/{index}"), Json::Null).await?;
-        if response.status() == 404 {
-            let path = format!("/_index_template/_simulate_index/{index}");
-            return Ok(server.call(Method::POST, &path, Json::Null).await?["template"].clone());
-        }
-        let indexes: BTreeMap<String, Json> = server.parse(&response)?;
-        Ok(indexes.into_values().next_back().unwrap_or_default())
-    }
-
     async fn try_documents(
         &self,
         index: &str,
@@ -86,13 +84,9 @@ impl OpenSearch {
         forecast: &mut Forecast,
     ) -> Result<(), Failure> {
         let server = &self.store.server;
-        let definition = self.definition(index).await?;
+        let definition = server.definition(index).await?;
         let original = &definition["settings"]["index"];
-        let has_pipeline = |name: &str| original[name].as_str().is_some_and(|it| it != "_none");
-        if !self.store.pipeline.is_empty()
-            || has_pipeline("default_pipeline")
-            || has_pipeline("final_pipeline")
-        {
+        if !self.store.pipeline.is_empty() || has_pipeline(&definition) {
             return Err(Failure::Refused("its ingest pipeline could write to other indexes".to_owned()));
         }
         let mut settings = json!({ "hidden": true, "number_of_replicas": 0, "default_pipeline": "_none" });
@@ -114,7 +108,7 @@ impl OpenSearch {
             );
         }
         let written = server.write(&mut actions).await;
-        let result = self.definition(&copy).await;
+        let result = server.definition(&copy).await;
         server.call(Method::DELETE, &path, Json::Null).await?;
         written?;
         let before = fields(&definition["mappings"], "");

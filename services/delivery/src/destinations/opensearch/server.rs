@@ -1,5 +1,7 @@
 //! Requests to the server, other than writes of documents.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use host::Clock;
 use hyper::{Method, Response};
@@ -78,6 +80,14 @@ pub(super) struct Hits {
 pub(super) fn error_of(response: &Response<Bytes>) -> ServerError {
     let body: Json = serde_json::from_slice(response.body()).unwrap_or_default();
     ServerError::deserialize(&body["error"]).unwrap_or_default()
+}
+
+/// For the result of `Server::definition`.
+pub(super) fn has_pipeline(definition: &Json) -> bool {
+    let settings = &definition["settings"]["index"];
+    ["default_pipeline", "final_pipeline"]
+        .iter()
+        .any(|name| settings[name].as_str().is_some_and(|it| it != "_none"))
 }
 
 impl Server {
@@ -164,6 +174,17 @@ impl Server {
             )));
         }
         if docs.len() == wanted.len() { Ok(docs) } else { Err(self.unexpected(&response)) }
+    }
+
+    /// The settings and mappings of an index, of the latest one behind an alias, or of the template for a new one.
+    pub(super) async fn definition(&self, index: &str) -> Result<Json, Failure> {
+        let response = self.send(Method::GET, &format!("/{index}"), Json::Null).await?;
+        if response.status() == 404 {
+            let path = format!("/_index_template/_simulate_index/{index}");
+            return Ok(self.call(Method::POST, &path, Json::Null).await?["template"].clone());
+        }
+        let indexes: BTreeMap<String, Json> = self.parse(&response)?;
+        Ok(indexes.into_values().next_back().unwrap_or_default())
     }
 
     /// A search or a refresh, which must reach all shards. The page is empty if the index does not exist.

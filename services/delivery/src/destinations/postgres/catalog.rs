@@ -11,7 +11,7 @@ use crate::batch::Batch;
 use crate::changes::Mode;
 use crate::destination::{Failure, Rejection};
 use crate::destinations::tables::cell::Kind;
-use crate::destinations::tables::{COLUMN_COMMENT, Dialect, Rules, TABLE_COMMENT, Table, TableColumn};
+use crate::destinations::tables::{Dialect, JSON_COMMENT, Rules, TABLE_COMMENT, Table, TableColumn};
 use crate::options::SettingError;
 
 /// The first half of the key of an advisory lock for changes of tables. The second is 0 for a new table.
@@ -247,7 +247,8 @@ impl Catalog {
             if let [cast, is_generated, is_identity, comment, is_used, is_owner] = rest {
                 column.cast = cast.clone();
                 column.is_identity = is_identity == "true";
-                column.is_added = comment == COLUMN_COMMENT;
+                column.has_plain_unions = comment == JSON_COMMENT;
+                column.is_added = comment == column.comment();
                 column.is_widenable = column.is_added && is_used != "true";
                 table.is_fixed = is_owner != "true" || relation.is_view;
                 if is_generated == "true" {
@@ -352,7 +353,7 @@ impl Catalog {
         }
         let marked = added.iter().filter(|_| self.types.product == Product::Postgres);
         statements.extend(
-            marked.map(|it| format!("COMMENT ON COLUMN {table}.{} IS '{COLUMN_COMMENT}'", quoted(&it.name))),
+            marked.map(|it| format!("COMMENT ON COLUMN {table}.{} IS '{}'", quoted(&it.name), it.comment())),
         );
         statements
     }

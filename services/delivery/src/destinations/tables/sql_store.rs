@@ -94,7 +94,12 @@ impl Store for SqlStore<'_> {
         let is_scalar = kind.is_none_or(|it| it != Type::Json && !it.is_nested());
         let column =
             TableColumn { name, is_added: true, is_widenable: true, is_scalar, ..Default::default() };
-        Ok(self.retyped(&column, sql_type))
+        let mut column = self.retyped(&column, sql_type);
+        column.has_plain_unions = self.has_schema
+            && self.rules.has_new_defaults
+            && column.kind.row_type() == Type::Json
+            && field.is_some_and(|it| it.kind.is_nested() && !it.has_union());
+        Ok(column)
     }
 
     fn lacks_column(&self) -> Fault {

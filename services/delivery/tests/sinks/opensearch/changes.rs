@@ -186,6 +186,7 @@ pub(super) async fn check_real_server(url: &str) {
     search.check_long_truncate().await;
     search.check_histories(0..4).await;
     a_search_returns_each_value_or_a_rejection_names_its_field(&search).await;
+    a_union_has_the_form_of_its_mapping(&search).await;
 }
 
 async fn fake() -> Search {
@@ -253,6 +254,22 @@ async fn a_truncate_keeps_the_documents_of_other_topics() {
 async fn two_rows_cannot_share_a_key() {
     let search = fake().await;
     crate::support::model::assert_rejects_a_shared_key(|settings| search.open("shifted", settings)).await;
+}
+
+async fn a_union_has_the_form_of_its_mapping(search: &Search) {
+    let plain = json!({ "s": "paid", "l": [7] });
+    let with_branches = json!({ "s": { "string": "paid" }, "l": [{ "int": 7 }] });
+    for (index, order, expected) in
+        [("plain", [0, 1, 0, 1], plain), ("branches", [1, 0, 1, 1], with_branches)]
+    {
+        let topic = crate::sinks::values::Topic::of_nested_unions(&order);
+        for (number, offsets) in [(0, 0..3), (1, 3..4)] {
+            let batch = topic.batch(number, offsets).await;
+            assert_eq!(search.open(index, &[]).write(&batch).await, Ok(vec![]), "{index}");
+        }
+        let values: Vec<_> = search.documents(index).await.iter().map(|it| it["v"].clone()).collect();
+        assert_eq!(values, vec![expected; 4]);
+    }
 }
 
 async fn a_search_returns_each_value_or_a_rejection_names_its_field(search: &Search) {

@@ -393,3 +393,15 @@ async fn a_key_with_leading_zeros_does_not_replace_the_row_of_its_number() {
         assert_eq!(server.sql(&format!("TABLE {table}")).await, "7|bolt");
     }
 }
+
+#[tokio::test]
+async fn a_json_column_that_may_have_the_names_of_branches_keeps_them() {
+    let Some(server) = Server::start() else { return };
+    let comment = "Added by Weir, which widens its type if a value needs it";
+    server.sql(&format!("CREATE TABLE old (id int, v jsonb); COMMENT ON COLUMN old.v IS '{comment}'")).await;
+    let batch = crate::sinks::values::Topic::of_nested_unions(&[1]).batch(0, 0..1).await;
+    for table in ["old", "created"] {
+        assert_eq!(open(server.port, table, &[NEW]).write(&batch).await, Ok(vec![]));
+        assert_eq!(server.sql(&format!("SELECT v -> 's' FROM {table}")).await, r#"{"string": "paid"}"#);
+    }
+}
