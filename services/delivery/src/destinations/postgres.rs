@@ -41,7 +41,7 @@ use positions::Positions;
 use progress::Progress;
 use redshift::Staging;
 use step::Missing;
-use types::{Product, Types};
+use types::Product;
 
 pub(crate) const TABLES: &[options::Table] =
     &[settings::SETTINGS, tables::SETTINGS, changes::SETTINGS, fitting::SETTINGS, objects::STORE_SETTINGS];
@@ -92,8 +92,8 @@ pub fn open(
         staging: (product == Product::Redshift).then(|| Staging::new(options, context)).transpose()?,
         positions: (is_keyed && rules.changes.keeps_positions())
             .then(|| Positions::new(positions, &context.name, &table)),
-        catalog: Catalog { types: Types::new(product, &rules), table, rules, missing },
-        progress: Progress::new(product, progress, &context.name),
+        catalog: Catalog { product, table, rules, missing },
+        progress: Progress::new(progress, &context.name),
         pool: context.pools.share(&pool_key, Pool::new(server)),
         host: context.host.clone(),
         has_example_schema,
@@ -139,14 +139,14 @@ impl Destination for Postgres {
 
     fn check_declarations(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let Catalog { types, rules, .. } = &self.catalog;
+            let rules = &self.catalog.rules;
             if rules.fitting.declared.is_empty() {
                 return Ok(());
             }
             let lease = self.pool.lease().await?;
             let table = self.catalog.describe(&lease.connection).await?;
             lease.release();
-            table.check_declarations(types, rules)
+            table.check_declarations(&self.catalog, rules)
         })
     }
 

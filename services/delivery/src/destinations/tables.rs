@@ -123,14 +123,10 @@ pub(super) trait Dialect: Sync {
 
     fn kind(&self, sql_type: &str) -> Kind;
 
-    fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
-        column.kind.cell(value, reading.rounds)
-    }
+    fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>>;
 
     /// A type for the values of two different types, to which a column of the first one can change.
-    fn common_type(&self, _stored: &str, _wanted: &str) -> Option<String> {
-        None
-    }
+    fn common_type(&self, stored: &str, wanted: &str) -> Option<String>;
 
     /// The types to which a column may change, narrowest first. A new column has no stored values.
     fn wider_types(&self, sql_type: &str, is_new: bool) -> &'static [&'static str];

@@ -6,7 +6,7 @@ use std::fmt;
 use super::connection::Connection;
 use super::progress::lock_key;
 use super::step::Missing;
-use super::types::{Product, Types, quoted};
+use super::types::{Product, quoted};
 use crate::batch::Batch;
 use crate::changes::Mode;
 use crate::destination::{Failure, Rejection};
@@ -106,7 +106,7 @@ impl TableName {
     async fn relation(&self, connection: &Connection) -> Result<Option<Relation>, Failure> {
         let statement = "SELECT relkind::text, obj_description(oid, 'pg_class') FROM pg_catalog.pg_class WHERE oid = RELATION";
         let [kind, comment] = &self.query(connection, statement).await?.concat()[..] else { return Ok(None) };
-        let is_view = kind == "v" && connection.product == Product::Postgres;
+        let is_view = kind == "v" && connection.server.product == Product::Postgres;
         if !is_view && kind != "r" && kind != "p" {
             return Err(Failure::Refused(format!("{self} exists, but is not a table")));
         }
@@ -196,7 +196,7 @@ impl TableName {
 /// Starts a transaction that waits for those of other tasks that define tables under the same `lock`.
 async fn begin_definition(connection: &Connection, lock: u32) -> Result<(), Failure> {
     connection.begin().await?;
-    if connection.product == Product::Postgres {
+    if connection.server.product == Product::Postgres {
         let lock = format!("SELECT pg_advisory_xact_lock({DEFINITION_LOCK}, {lock})");
         let wait_ms = connection.lock_wait.as_millis().min(ALTER_WAIT_MS);
         connection.run(&format!("{lock}; SET LOCAL lock_timeout = {wait_ms}; {TIME_FORMAT}")).await?;
@@ -204,8 +204,9 @@ async fn begin_definition(connection: &Connection, lock: u32) -> Result<(), Fail
     Ok(())
 }
 
+/// The table of one delivery, and its dialect.
 pub(super) struct Catalog {
-    pub(super) types: Types,
+    pub(super) product: Product,
     pub(super) table: TableName,
     pub(super) rules: Rules,
     pub(super) missing: Missing,
@@ -216,7 +217,7 @@ impl Catalog {
     pub(super) async fn lock(&self, connection: &Connection) -> Result<Table, Failure> {
         let Some(relation) = self.table.relation(connection).await? else { return Ok(Table::default()) };
         // The lock of a view would need privileges on all tables that it reads.
-        if self.types.product == Product::Postgres && !relation.is_view {
+        if self.product == Product::Postgres && !relation.is_view {
             connection.run(&format!("LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE", self.table)).await?;
         }
         self.read(connection, &relation).await
@@ -231,13 +232,13 @@ impl Catalog {
 
     async fn read(&self, connection: &Connection, relation: &Relation) -> Result<Table, Failure> {
         let mut table = Table::default();
-        let statement = if self.types.product == Product::Postgres { COLUMNS } else { REDSHIFT_COLUMNS };
+        let statement = if self.product == Product::Postgres { COLUMNS } else { REDSHIFT_COLUMNS };
         for row in self.table.query(connection, statement).await? {
             let [name, sql_type, has_default, is_required, rest @ ..] = &row[..] else { continue };
             let mut column = TableColumn {
                 name: name.clone(),
                 sql_type: sql_type.clone(),
-                kind: self.types.kind(sql_type),
+                kind: self.kind(sql_type),
                 has_default: has_default == "true",
                 is_required: is_required == "true",
                 is_added: relation.is_own,
@@ -351,7 +352,7 @@ impl Catalog {
             };
             statements.push(format!("ALTER TABLE {table} ALTER COLUMN {name} TYPE {sql_type}{using}"));
         }
-        let marked = added.iter().filter(|_| self.types.product == Product::Postgres);
+        let marked = added.iter().filter(|_| self.product == Product::Postgres);
         statements.extend(
             marked.map(|it| format!("COMMENT ON COLUMN {table}.{} IS '{}'", quoted(&it.name), it.comment())),
         );

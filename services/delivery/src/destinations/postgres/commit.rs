@@ -1,7 +1,6 @@
 //! The transactions of a batch: usually one, or several if a row changes very often, or a column its type.
 
 use super::Postgres;
-use super::catalog::Catalog;
 use super::connection::{Connection, QueryError};
 use super::load::Load;
 use super::positions::Positions;
@@ -21,6 +20,7 @@ impl Postgres {
         connection: &Connection,
         batch: &Batch,
     ) -> Result<Vec<Rejection>, Failure> {
+        let (catalog, positions) = (&self.catalog, self.positions.as_ref());
         // The rows that Redshift has rejected, in the order of the batch.
         let mut bad_rows: Vec<Rejection> = Vec::new();
         let mut attempts = 0..PLANS_MAX;
@@ -29,25 +29,26 @@ impl Postgres {
             let state = self.progress.lock(connection, batch).await?;
             if let State::Committed(rejections) = state {
                 connection.run("ROLLBACK").await?;
-                return self.note_overflows(connection, batch).await.map(|()| rejections);
+                // The layout notes the overflowed fields in the batch.
+                catalog.describe(connection).await?.layout(catalog, &catalog.rules, batch).await;
+                return Ok(rejections);
             }
-            let stored = self.catalog.lock(connection).await?;
+            let stored = catalog.lock(connection).await?;
             let (mut pieces, layout) = self.next_layout(connection, batch, &stored).await?;
             if layout.table != stored {
                 // In a transaction of its own, because it blocks readers, and two tasks with locks would deadlock.
                 connection.run("ROLLBACK").await?;
-                let forget = self.positions.as_ref().filter(|_| !stored.exists()).map(Positions::forget_rows);
-                self.catalog.change(connection, &stored, &layout.table, forget).await?;
+                let forget = positions.filter(|_| !stored.exists()).map(Positions::forget_rows);
+                catalog.change(connection, &stored, &layout.table, forget).await?;
                 continue;
             }
-            if let Some(positions) = &self.positions {
+            if let Some(positions) = positions {
                 positions.lock(connection, !layout.truncates.is_empty()).await?;
                 if matches!(state, State::First) && pieces.ends().is_empty() {
                     positions.rewind(connection, batch).await?;
                 }
             }
-            let mut load = Load::new(connection, &self.catalog, &stored, batch).await?;
-            load.positions = self.positions.as_ref();
+            let load = Load::new(connection, catalog, &stored, batch, positions).await?;
             let (mut rejections, mut indexes) = self.check_rows(&load, &layout, &bad_rows).await;
             let earlier = pieces.rejections(batch);
             match &self.staging {
@@ -99,13 +100,6 @@ impl Postgres {
         (rejections, indexes)
     }
 
-    /// For a batch that is committed already. The layout notes them in the batch.
-    async fn note_overflows(&self, connection: &Connection, batch: &Batch) -> Result<(), Failure> {
-        let Catalog { types, rules, .. } = &self.catalog;
-        self.catalog.describe(connection).await?.layout(types, rules, batch).await;
-        Ok(())
-    }
-
     /// It ends before a change of a type. The server then converts the earlier rows, as it does those of earlier batches.
     async fn next_layout(
         &self,
@@ -113,13 +107,13 @@ impl Postgres {
         batch: &Batch,
         stored: &Table,
     ) -> Result<(Pieces, Layout), Failure> {
-        let Catalog { types, rules, .. } = &self.catalog;
+        let rules = &self.catalog.rules;
         let splits = rules.has_new_defaults && self.staging.is_none();
         let pieces = match rules.changes.mode() {
             Mode::Append if !splits => Pieces::default(),
             _ => self.progress.pieces(connection, &batch.plan).await?,
         };
-        let until = |end| stored.layout_from(types, rules, batch, pieces.ends(), end);
+        let until = |end| stored.layout_from(&self.catalog, rules, batch, pieces.ends(), end);
         let mut layout = until(batch.records.len()).await;
         if let Some(end) = layout.first_retyping.take().filter(|_| splits) {
             layout = until(end).await;
@@ -173,8 +167,7 @@ impl Postgres {
             if let Some(positions) = positions {
                 positions.lock(connection, !layout.truncates.is_empty()).await?;
             }
-            load = Load::new(connection, catalog, table, batch).await?;
-            load.positions = positions;
+            load = Load::new(connection, catalog, table, batch, positions).await?;
         }
     }
 }

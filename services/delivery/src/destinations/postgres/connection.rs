@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::SinkExt;
-use host::{Chunk, Host, Stream, Task};
+use futures_util::{FutureExt, SinkExt};
+use host::{Chunk, Host, Stream};
 use hyper::Uri;
 use rows::RowError;
 use rustls::pki_types::ServerName;
@@ -23,6 +23,7 @@ use tokio_rustls::TlsConnector;
 
 use super::types::Product;
 use super::{settings, tls};
+use crate::background::Background;
 use crate::destination::{Context, Failure};
 use crate::options::{Options, SettingError};
 
@@ -40,10 +41,6 @@ pub(super) struct Server {
     host: Host,
     config: Config,
     tls: Option<(TlsConnector, ServerName<'static>)>,
-    limits: Arc<Limits>,
-}
-
-struct Limits {
     address: String,
     password: Option<String>,
     timeout: Duration,
@@ -75,25 +72,14 @@ impl From<RowError> for QueryError {
     }
 }
 
-/// Dropping it ends the task.
-struct Running(Task<()>);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 pub(super) struct Connection {
     client: Client,
-    pub(super) product: Product,
-    host: Host,
-    limits: Arc<Limits>,
+    pub(super) server: Arc<Server>,
     /// How long the next transactions wait for each lock.
     pub(super) lock_wait: Duration,
     /// A request has failed after `lock_wait`.
     pub(super) was_blocked: AtomicBool,
-    _tasks: [Running; 2],
+    _tasks: [Background<()>; 2],
 }
 
 impl Server {
@@ -113,7 +99,7 @@ impl Server {
         if database.is_empty() || database.len() > 63 || path.contains('/') || database.contains('\0') {
             return Err(invalid());
         }
-        let timeout_ms = options.get(&settings::TIMEOUT_MS)?;
+        let timeout = Duration::from_millis(options.get(&settings::TIMEOUT_MS)?);
         let mut config = Config::new();
         // The library sees a stream that is already encrypted.
         config.ssl_mode(SslMode::Disable).application_name("weir");
@@ -130,22 +116,22 @@ impl Server {
             None => None,
         };
         let address = format!("{name}:{}", uri.port_u16().unwrap_or(default_port));
-        let limits = Arc::new(Limits { address, password, timeout: Duration::from_millis(timeout_ms) });
-        Ok(Server { product, host: context.host.clone(), config, tls, limits })
+        Ok(Server { product, host: context.host.clone(), config, tls, address, password, timeout })
     }
 
-    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
-        let connected = self.host.clock().timeout(self.limits.timeout, Box::pin(self.handshake())).await;
-        connected.unwrap_or_else(|_| Err(self.limits.timed_out()))
+    pub(super) async fn connect(self: &Arc<Self>) -> Result<Connection, Failure> {
+        let connected = self.host.clock().timeout(self.timeout, Box::pin(self.handshake())).await;
+        connected.unwrap_or_else(|_| Err(self.timed_out()))
     }
 
-    async fn handshake(&self) -> Result<Connection, Failure> {
-        let address = &self.limits.address;
+    async fn handshake(self: &Arc<Self>) -> Result<Connection, Failure> {
+        let address = &self.address;
         let unreachable =
             |why: std::io::Error| Failure::Unavailable(format!("cannot reach {address}: {why}"));
         let stream = self.host.net().connect(address).await.map_err(unreachable)?;
         let (mut socket, other_end) = tokio::io::duplex(BUFFER_BYTES);
-        let relay = Running(self.host.spawn_isolated("delivery-postgres-socket", relay(stream, other_end)));
+        let relay =
+            Background::spawn(&self.host, "delivery-postgres-socket", Box::pin(relay(stream, other_end)));
         let Some((connector, name)) = &self.tls else { return self.authenticate(socket, relay).await };
         socket.write_all(&SSL_REQUEST).await.map_err(unreachable)?;
         if socket.read_u8().await.map_err(unreachable)? != b'S' {
@@ -161,61 +147,23 @@ impl Server {
     }
 
     async fn authenticate(
-        &self,
+        self: &Arc<Self>,
         socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        relay: Running,
+        relay: Background<()>,
     ) -> Result<Connection, Failure> {
         let connected = self.config.connect_raw(socket, NoTls).await;
-        let (client, driver) = connected.map_err(|error| self.limits.classify(&error))?;
+        let (client, driver) = connected.map_err(|error| self.classify(&error))?;
         // Each open request gets its own error.
-        let driver =
-            Running(self.host.spawn_isolated("delivery-postgres", async move { drop(driver.await) }));
-        let (host, limits) = (self.host.clone(), Arc::clone(&self.limits));
+        let driver = Background::spawn(&self.host, "delivery-postgres", Box::pin(driver.map(drop)));
         Ok(Connection {
             client,
-            product: self.product,
-            host,
-            limits,
-            lock_wait: self.limits.timeout,
+            server: Arc::clone(self),
+            lock_wait: self.timeout,
             was_blocked: false.into(),
             _tasks: [driver, relay],
         })
     }
-}
 
-/// Copies in both directions until the server closes the connection.
-async fn relay(stream: Stream, pipe: DuplexStream) {
-    let ((mut read, mut write), (mut from_client, mut to_client)) = (stream.split(), tokio::io::split(pipe));
-    let receive = async {
-        let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        loop {
-            read.readable().await?;
-            if read.read_into(&mut buffer).await? == 0 {
-                return std::io::Result::Ok(());
-            }
-            to_client.write_all(&buffer).await?;
-            buffer.clear();
-        }
-    };
-    let send = async {
-        let mut buffer = vec![0; BUFFER_BYTES];
-        while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
-            let mut chunks = VecDeque::from([Chunk::Bytes(Bytes::copy_from_slice(&buffer[..length]))]);
-            if write.write_chunks(&mut chunks).await.is_err() {
-                break;
-            }
-        }
-        // The server's last message may say why it has closed the connection.
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        biased;
-        _ = receive => {}
-        () = send => {}
-    }
-}
-
-impl Limits {
     fn timed_out(&self) -> Failure {
         let (address, timeout_ms) = (&self.address, self.timeout.as_millis());
         Failure::Unavailable(format!("{address} did not respond within {timeout_ms} ms (request.timeout.ms)"))
@@ -251,6 +199,38 @@ impl Limits {
     }
 }
 
+/// Copies in both directions until the server closes the connection.
+async fn relay(stream: Stream, pipe: DuplexStream) {
+    let ((mut read, mut write), (mut from_client, mut to_client)) = (stream.split(), tokio::io::split(pipe));
+    let receive = async {
+        let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        loop {
+            read.readable().await?;
+            if read.read_into(&mut buffer).await? == 0 {
+                return std::io::Result::Ok(());
+            }
+            to_client.write_all(&buffer).await?;
+            buffer.clear();
+        }
+    };
+    let send = async {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
+            let mut chunks = VecDeque::from([Chunk::Bytes(Bytes::copy_from_slice(&buffer[..length]))]);
+            if write.write_chunks(&mut chunks).await.is_err() {
+                break;
+            }
+        }
+        // The server's last message may say why it has closed the connection.
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        _ = receive => {}
+        () = send => {}
+    }
+}
+
 /// A statement without rows does not reach damaged files, or the privileges that sequences and triggers need.
 fn may_be_about_a_row(error: &DbError) -> bool {
     let is_about_the_database = match error.code().code() {
@@ -272,20 +252,21 @@ impl Connection {
     }
 
     pub(super) fn timeout_ms(&self) -> u128 {
-        self.limits.timeout.as_millis()
+        self.server.timeout.as_millis()
     }
 
     async fn request<T>(
         &self,
         request: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, QueryError> {
-        match self.host.clock().timeout(self.limits.timeout + TIMEOUT_MARGIN, Box::pin(request)).await {
+        match self.server.host.clock().timeout(self.server.timeout + TIMEOUT_MARGIN, Box::pin(request)).await
+        {
             Ok(result) => result.map_err(|error| {
                 self.was_blocked
                     .store(error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE), Ordering::Relaxed);
-                self.limits.classify(&error)
+                self.server.classify(&error)
             }),
-            Err(_) => Err(QueryError::from(self.limits.timed_out())),
+            Err(_) => Err(QueryError::from(self.server.timed_out())),
         }
     }
 
@@ -293,7 +274,7 @@ impl Connection {
     pub(super) async fn begin(&self) -> Result<(), QueryError> {
         let timeout_ms = self.timeout_ms();
         let lock_wait_ms = self.lock_wait.as_millis();
-        self.run(&match self.product {
+        self.run(&match self.server.product {
             Product::Redshift => format!("SET statement_timeout TO {timeout_ms}; BEGIN"),
             // A deferred constraint would fail the commit, where no row can be singled out.
             Product::Postgres => format!(

@@ -10,7 +10,7 @@ use super::connection::{Connection, QueryError};
 use super::positions::Positions;
 use super::schedule::{Schedule, undone};
 use super::statements::{self, Statements};
-use super::step::{Action, Encoder, Shape, Step};
+use super::step::{Action, Shape, Step};
 use super::traits::Traits;
 use super::types::{Product, array};
 use super::versions::Versions;
@@ -43,12 +43,13 @@ impl<'a> Load<'a> {
         catalog: &'a Catalog,
         table: &'a Table,
         batch: &'a Batch,
+        positions: Option<&'a Positions>,
     ) -> Result<Load<'a>, Failure> {
-        let traits = match catalog.types.product == Product::Postgres && table.exists() {
+        let traits = match catalog.product == Product::Postgres && table.exists() {
             true => Traits::read(connection, &catalog.table, table).await?,
             false => Traits::default(),
         };
-        Ok(Load { connection, catalog, table, batch, positions: None, traits })
+        Ok(Load { connection, catalog, table, batch, positions, traits })
     }
 
     /// If the batch stops at a rejection, the one with the lowest index counts. It leaves out the records that
@@ -98,11 +99,6 @@ impl<'a> Load<'a> {
         self.send_group(&shape, &[]).await?;
         probed.extend((probed.len() < SHAPES_MAX).then_some(shape));
         self.connection.run("ROLLBACK TO attempt").await
-    }
-
-    fn step(&self, index: usize) -> Result<Step, RowError> {
-        let Load { catalog, table, batch, .. } = *self;
-        Encoder { catalog, table, decoder: &*batch.decoder, record: &batch.records[index] }.step()
     }
 
     async fn attempt(&self, indexes: &[usize], versions: &mut Versions) -> Result<(), QueryError> {

@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** tables that others have locked wait on only some of the connections.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -15,7 +16,7 @@ const WAITERS_MAX: usize = 2;
 const SHORT_LOCK_WAIT: Duration = Duration::from_millis(200);
 
 pub(super) struct Pool {
-    server: Server,
+    server: Arc<Server>,
     /// Outside of a transaction.
     idle: host::Mutex<Vec<Connection>>,
     permits: Semaphore,
@@ -32,7 +33,7 @@ pub(super) struct Lease<'a> {
 impl Pool {
     pub(super) fn new(server: Server) -> Pool {
         Pool {
-            server,
+            server: Arc::new(server),
             idle: Default::default(),
             permits: Semaphore::new(CONNECTIONS_MAX),
             waiters: Semaphore::new(WAITERS_MAX),

@@ -36,7 +36,7 @@ pub(super) async fn forecast(
         return Ok(Forecast { rejections, ..Forecast::default() });
     }
     let stored = catalog.describe(connection).await?;
-    let layout = stored.layout(&catalog.types, &catalog.rules, batch).await;
+    let layout = stored.layout(catalog, &catalog.rules, batch).await;
     let mut forecast = layout.forecast(&stored);
     if layout.accepted.is_empty() {
         return Ok(forecast);
@@ -54,8 +54,8 @@ pub(super) async fn forecast(
             layout.accepted.len() - indexes.len()
         ));
     }
-    if catalog.types.product == Product::Redshift {
-        let load = Load::new(connection, catalog, &layout.table, batch).await?;
+    if catalog.product == Product::Redshift {
+        let load = Load::new(connection, catalog, &layout.table, batch, None).await?;
         forecast.rejections.extend(super::redshift::check(&load, &layout.accepted).await);
         forecast
             .notes
@@ -82,7 +82,7 @@ async fn testable(catalog: &Catalog, stored: &Table, layout: &Layout, batch: &Ba
     indexes.retain(|index| layout.truncates.first().is_none_or(|first| index < first));
     if stored.exists() && *stored != layout.table {
         let rules = Rules { growth: Growth::Ignore, ..catalog.rules.clone() };
-        let fitting = stored.layout(&catalog.types, &rules, batch).await.accepted;
+        let fitting = stored.layout(catalog, &rules, batch).await.accepted;
         indexes.retain(|index| fitting.binary_search(index).is_ok());
     }
     indexes
@@ -106,7 +106,7 @@ async fn try_rows(
         connection.run(&catalog.statements(&Table::default(), new).join("; ")).await?;
     }
     let table = catalog.lock(connection).await?;
-    let load = Load::new(connection, catalog, &table, batch).await?;
+    let load = Load::new(connection, catalog, &table, batch, None).await?;
     let mut rejections = Vec::new();
     while !indexes.is_empty() {
         let mut versions = Versions::default();

@@ -26,7 +26,6 @@ const COLUMNS: &str = "delivery_id varchar(36), task bigint, part integer, name 
 const PART_BYTES_MAX: usize = 60_000;
 
 pub(super) struct Progress {
-    product: Product,
     pub(super) table: TableName,
     delivery: String,
     written: host::Mutex<Option<Written>>,
@@ -87,8 +86,8 @@ fn condition(plan: &Plan) -> String {
 }
 
 impl Progress {
-    pub(super) fn new(product: Product, table: TableName, delivery: &str) -> Progress {
-        Progress { product, table, delivery: delivery.to_owned(), written: host::Mutex::default() }
+    pub(super) fn new(table: TableName, delivery: &str) -> Progress {
+        Progress { table, delivery: delivery.to_owned(), written: host::Mutex::default() }
     }
 
     pub(super) async fn create(&self, connection: &Connection) -> Result<(), Failure> {
@@ -130,7 +129,7 @@ impl Progress {
         let table = &self.table;
         let number = batch.plan.number;
         let condition = condition(&batch.plan);
-        match self.product {
+        match connection.server.product {
             Product::Postgres => lock_task(connection, &condition).await?,
             Product::Redshift => connection.run(&format!("LOCK {table}")).await?,
         }

@@ -166,12 +166,12 @@ pub(super) async fn check(load: &Load<'_>, indexes: &[usize]) -> Vec<Rejection> 
 
 /// A record as a JSON object with the names of the columns.
 fn line(load: &Load<'_>, index: usize) -> Result<Vec<u8>, RowError> {
-    let Load { catalog, batch, .. } = load;
+    let Load { catalog, batch, .. } = *load;
     let record = &batch.records[index];
-    let (change, _) = load.table.change(&catalog.types, &catalog.rules, &*batch.decoder, record)?;
+    let (change, _) = load.table.change(catalog, &catalog.rules, &*batch.decoder, record)?;
     let Change::Append { row, .. } = &change else { return Ok(Vec::new()) };
     let mut line = vec![b'{'];
-    let cells = load.table.cells(&catalog.types, &catalog.rules, row, batch.decoder.has_schema(record))?;
+    let cells = load.table.cells(catalog, &catalog.rules, row, batch.decoder.has_schema(record))?;
     for (column, cell) in load.table.columns.iter().zip(cells) {
         let (kind, is_required) = match &column.kind {
             Kind::Nullable(kind) => (&**kind, false),

@@ -2,12 +2,12 @@
 
 use rows::{Row, RowError, Value};
 
-use super::catalog::Catalog;
+use super::load::Load;
 use super::types::{array, text};
-use crate::batch::{Decoder, Record};
+use crate::batch::Record;
 use crate::changes::{Change, Position};
+use crate::destinations::tables::TableColumn;
 use crate::destinations::tables::cell::{Cell, Kind};
-use crate::destinations::tables::{Table, TableColumn};
 
 /// The memory of a value, without its text.
 const VALUE_BYTES: usize = 32;
@@ -69,18 +69,12 @@ impl Step {
     }
 }
 
-pub(super) struct Encoder<'a> {
-    pub(super) catalog: &'a Catalog,
-    pub(super) table: &'a Table,
-    pub(super) decoder: &'a dyn Decoder,
-    pub(super) record: &'a Record,
-}
-
-impl Encoder<'_> {
+impl Load<'_> {
     /// The layout must have accepted the record.
-    pub(super) fn step(&self) -> Result<Step, RowError> {
+    pub(super) fn step(&self, index: usize) -> Result<Step, RowError> {
+        let record = &self.batch.records[index];
         let (change, position) =
-            self.table.change(&self.catalog.types, &self.catalog.rules, self.decoder, self.record)?;
+            self.table.change(self.catalog, &self.catalog.rules, &*self.batch.decoder, record)?;
         let (action, rows, unchanged) = match &change {
             Change::Skip => (Action::Check, [None, None], &[][..]),
             Change::Truncate => (Action::Truncate, [None, None], &[][..]),
@@ -93,8 +87,7 @@ impl Encoder<'_> {
             }
         };
         let shape = Shape { action, columns: Vec::new(), merged: None };
-        let mut step =
-            Step { shape, texts: Vec::new(), keys: Vec::new(), position, offset: self.record.offset };
+        let mut step = Step { shape, texts: Vec::new(), keys: Vec::new(), position, offset: record.offset };
         if !self.table.exists()
             && let Some(key) = self.catalog.rules.untyped_key(&change)
         {
@@ -102,7 +95,7 @@ impl Encoder<'_> {
             return Ok(step);
         }
         for row in rows.into_iter().flatten() {
-            self.add(row, unchanged, &mut step)?;
+            self.add(record, row, unchanged, &mut step)?;
         }
         if step.texts.is_empty() && action != Action::Truncate {
             return Err(RowError("the record has no field that a column can store".to_owned()));
@@ -110,13 +103,19 @@ impl Encoder<'_> {
         Ok(step)
     }
 
-    fn add(&self, row: &Row<'_>, unchanged: &[String], step: &mut Step) -> Result<(), RowError> {
-        let Catalog { types, rules, .. } = self.catalog;
+    fn add(
+        &self,
+        record: &Record,
+        row: &Row<'_>,
+        unchanged: &[String],
+        step: &mut Step,
+    ) -> Result<(), RowError> {
+        let rules = &self.catalog.rules;
         let action = step.shape.action;
-        let has_schema = self.decoder.has_schema(self.record);
-        let mut cells = self.table.cells(types, rules, row, has_schema)?;
+        let has_schema = self.batch.decoder.has_schema(record);
+        let mut cells = self.table.cells(self.catalog, rules, row, has_schema)?;
         if has_schema && !rules.is_debezium() {
-            self.read_json_texts(row, &mut cells);
+            self.read_json_texts(record, row, &mut cells);
         }
         if action != Action::Append {
             step.keys.push(self.key(&cells));
@@ -124,7 +123,7 @@ impl Encoder<'_> {
         if matches!(action, Action::Upsert | Action::Update) {
             let keeps =
                 |at: &usize| action == Action::Update || !self.becomes_null(&self.table.columns[*at], action);
-            step.shape.merged = self.table.overflow(types, rules).filter(keeps);
+            step.shape.merged = self.table.overflow(self.catalog, rules).filter(keeps);
         }
         let unchanged: Vec<_> = unchanged.iter().filter_map(|name| self.table.find(rules, name)).collect();
         for (at, (column, cell)) in self.table.columns.iter().zip(cells).enumerate() {
@@ -151,12 +150,12 @@ impl Encoder<'_> {
     }
 
     /// In flattened events, only the schema says that a string is the text of JSON.
-    fn read_json_texts<'r>(&self, row: &'r Row<'_>, cells: &mut [Option<Cell<'r>>]) {
+    fn read_json_texts<'r>(&self, record: &Record, row: &'r Row<'_>, cells: &mut [Option<Cell<'r>>]) {
         for (name, value) in row.iter().filter(|(_, it)| matches!(it, Value::String(_) | Value::List(_))) {
             let Some(at) = self.table.find(&self.catalog.rules, name) else { continue };
             let column = &self.table.columns[at];
             if column.sql_type.starts_with("json")
-                && self.decoder.sql_type(self.record, name) == Some("json")
+                && self.batch.decoder.sql_type(record, name) == Some("json")
                 && let Ok(cell) = column.kind.clone().for_debezium().cell(value, false)
             {
                 cells[at] = Some(cell);

@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use rows::{Type, Value};
 
+use super::catalog::Catalog;
 use super::values::Target;
-use crate::changes::Decimals;
 use crate::destinations::tables::cell::{Cell, Converted, Kind};
-use crate::destinations::tables::{Dialect, NameError, Reading, Rules, TableColumn};
+use crate::destinations::tables::{Dialect, NameError, Reading, TableColumn};
 
 /// The types that a schema may name. The name becomes part of a statement.
 const SOURCE_TYPES: [&str; 6] = ["json", "numeric", "interval", "time with time zone", "bit varying", "xml"];
@@ -97,27 +97,10 @@ impl Product {
     }
 }
 
-/// The dialect of one delivery.
-pub(super) struct Types {
-    pub(super) product: Product,
-    pub(super) is_debezium: bool,
-    pub(super) has_new_defaults: bool,
-    pub(super) decimals: Decimals,
-}
-
-impl Types {
-    pub(super) fn new(product: Product, rules: &Rules) -> Types {
-        Types {
-            product,
-            is_debezium: rules.is_debezium(),
-            has_new_defaults: rules.has_new_defaults,
-            decimals: rules.changes.decimals(),
-        }
-    }
-
+impl Catalog {
     fn has_arrays_of(&self, element: &Type) -> bool {
         let is_nested = *element == Type::Json || element.is_nested();
-        self.product == Product::Postgres && self.has_new_defaults && !is_nested
+        self.product == Product::Postgres && self.rules.has_new_defaults && !is_nested
     }
 }
 
@@ -132,7 +115,7 @@ fn places(sql_type: &str) -> Option<(i64, i64)> {
     }
 }
 
-impl Dialect for Types {
+impl Dialect for Catalog {
     fn column_name<'a>(&self, field: &'a str) -> Cow<'a, str> {
         self.product.folded(field)
     }
@@ -178,7 +161,7 @@ impl Dialect for Types {
             // The server's types have one pair of brackets for any number of dimensions.
             Some(element) if element.ends_with("[]") => Kind::Unwritable,
             Some(element) => Kind::Array(Box::new(self.kind(element))),
-            None if self.is_debezium => self.product.scalar_kind(sql_type).for_debezium(),
+            None if self.rules.is_debezium() => self.product.scalar_kind(sql_type).for_debezium(),
             None => self.product.scalar_kind(sql_type),
         }))
     }
@@ -190,16 +173,12 @@ impl Dialect for Types {
     }
 
     fn cell<'r>(&self, column: &TableColumn, value: &'r Value<'_>, reading: Reading) -> Converted<Cell<'r>> {
+        let TableColumn { sql_type, kind, is_added, .. } = column;
         match self.product {
-            Product::Postgres => Target {
-                types: self,
-                sql_type: &column.sql_type,
-                kind: &column.kind,
-                is_added: column.is_added,
-                reading,
+            Product::Postgres => {
+                Target { catalog: self, sql_type, kind, is_added: *is_added, reading }.cell(value)
             }
-            .cell(value),
-            Product::Redshift => column.kind.cell(value, reading.rounds),
+            Product::Redshift => kind.cell(value, reading.rounds),
         }
     }
 

@@ -7,7 +7,8 @@ use std::ops::Range;
 use rows::{ConnectType, Value, field};
 use schemas::avro::TimeUnit;
 
-use super::types::{Types, element, split_type, text};
+use super::catalog::Catalog;
+use super::types::{element, split_type, text};
 use crate::destinations::tables::cell::{Cell, Converted, Kind};
 use crate::destinations::tables::{Dialect, Reading};
 
@@ -22,7 +23,7 @@ const SCALES: i64 = 2048;
 /// A column, or the elements of one.
 #[derive(Clone, Copy)]
 pub(super) struct Target<'a> {
-    pub(super) types: &'a Types,
+    pub(super) catalog: &'a Catalog,
     pub(super) sql_type: &'a str,
     pub(super) kind: &'a Kind,
     pub(super) is_added: bool,
@@ -75,10 +76,12 @@ impl Target<'_> {
         let encoding = match (self.kind.without_null(), value) {
             _ if self.reading.has_schema => return Ok(self.assigned(value)),
             (Kind::Decimal(Some((_, scale))), Value::String(_)) => {
-                let read = self.types.decimals.read(value, scale.rem_euclid(SCALES) as i32);
+                let read = self.catalog.rules.changes.decimals().read(value, scale.rem_euclid(SCALES) as i32);
                 return read.map_err(|_| "it is valid both as digits and as Base64; set decimal.format");
             }
-            _ if !self.types.is_debezium || !self.types.has_new_defaults => return Ok(None),
+            _ if !self.catalog.rules.is_debezium() || !self.catalog.rules.has_new_defaults => {
+                return Ok(None);
+            }
             (Kind::Decimal(_), Value::Struct(_)) => ConnectType::VariableDecimal,
             (Kind::Date { .. }, _) => ConnectType::Date,
             (Kind::Time { digits }, _) => ConnectType::Time(unit(*digits)),
@@ -99,20 +102,19 @@ impl Target<'_> {
     }
 
     fn decoded_cell<'r>(self, value: &'r Value<'_>) -> Converted<Cell<'r>> {
-        let is_typed = self.reading.has_schema || self.types.is_debezium;
+        let rules = &self.catalog.rules;
+        let is_typed = self.reading.has_schema || rules.is_debezium();
         let special = match (self.kind.without_null(), value) {
             (Kind::Parsed, _) => self.parsed(value),
-            (Kind::Text { chars_max: usize::MAX, .. }, _) if self.is_added && self.types.has_new_defaults => {
+            (Kind::Text { chars_max: usize::MAX, .. }, _) if self.is_added && rules.has_new_defaults => {
                 self.printed(value)
             }
             // As in the JDBC sinks.
-            (Kind::Json, Value::String(json))
-                if is_typed && !self.is_added && self.types.has_new_defaults =>
-            {
+            (Kind::Json, Value::String(json)) if is_typed && !self.is_added && rules.has_new_defaults => {
                 rows::parse_json(json.as_bytes()).is_ok().then(|| json.to_string())
             }
             // The source has converted its stored values in this way.
-            (Kind::Double, Value::Float(float)) if self.types.is_debezium => {
+            (Kind::Double, Value::Float(float)) if rules.is_debezium() => {
                 return Ok(Cell::Double((*float).into()));
             }
             (Kind::Time { .. }, Value::Time { micros: DAY_MICROS }) => Some("24:00:00".to_owned()),
@@ -141,7 +143,7 @@ impl Target<'_> {
             }
             _ => return None,
         };
-        let kind = self.types.kind(sql_type);
+        let kind = self.catalog.kind(sql_type);
         let cell = Target { sql_type, kind: &kind, ..self }.decoded_cell(value).ok()?;
         Some(text(cell)?.replace('T', " ").replace('Z', zone))
     }
@@ -182,7 +184,7 @@ impl Target<'_> {
             ("oid", Value::Long(number @ 0..)) => Some(number.to_string()),
             ("bit" | "bit varying", Value::Boolean(flag)) => Some(u8::from(*flag).to_string()),
             // Debezium drops the leading zeros.
-            ("bit", Value::String(bits)) if self.types.is_debezium => {
+            ("bit", Value::String(bits)) if self.catalog.rules.is_debezium() => {
                 let length = usize::from(u16::try_from(*split_type(self.sql_type).1.first()?).ok()?);
                 Some(format!("{bits:0>length$}"))
             }

@@ -44,7 +44,7 @@ impl Progress {
 
     /// A standby may still receive the batches that it lacks.
     async fn instance(&self, connection: &Connection) -> Result<String, Failure> {
-        if self.product == Product::Redshift {
+        if connection.server.product == Product::Redshift {
             return Ok(String::new());
         }
         let instance = connection.query(INSTANCE, &[]).await?.concat().pop();
