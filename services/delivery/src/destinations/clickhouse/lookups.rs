@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 use super::ClickHouse;
 use super::binary::{BinaryRow, is_written};
-use super::catalog::Stored;
 use super::types::{DELETED, POSITION, VERSION, quoted};
+use super::upserts::Upserts;
 use crate::destination::Failure;
 use crate::destinations::keyed::Mark;
 
@@ -26,12 +26,6 @@ pub(super) struct Latest {
     pub(super) row: Option<BinaryRow>,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Lookups<'a> {
-    pub(super) destination: &'a ClickHouse,
-    pub(super) stored: &'a Stored,
-}
-
 fn from_hex(text: &str) -> Option<Vec<u8>> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
@@ -40,7 +34,7 @@ fn in_hex(columns: &str) -> String {
     format!("hex(formatRow('RowBinary', {columns}))")
 }
 
-impl Lookups<'_> {
+impl Upserts<'_> {
     fn key_names(&self) -> String {
         let names = self.stored.key.iter().map(|at| quoted(&self.stored.table.columns[*at].name, '`'));
         names.collect::<Vec<_>>().join(", ")
@@ -157,7 +151,7 @@ impl Lookups<'_> {
     }
 
     /// For a table without `DELETED`. The subquery is constant, although the server cannot know that.
-    pub(super) async fn delete(&self, keys: &BTreeSet<&Key>) -> Result<(), Failure> {
+    pub(super) async fn delete_keys(&self, keys: &BTreeSet<&Key>) -> Result<(), Failure> {
         let ClickHouse { server, name, .. } = self.destination;
         for condition in self.conditions(keys) {
             let statement =

@@ -137,6 +137,7 @@ impl Types {
         let arguments = arguments(rest);
         let exact = |inner: &str| self.exact_kind(inner, depth + 1);
         let value = |inner: &str| exact(inner).map(|it| self.with_default(it));
+        let zone = || self.zone_of(&arguments);
         let tuple = || {
             let members =
                 arguments.iter().map(|it| member(it)).map(|(name, kind)| Some((name, value(kind)?)));
@@ -154,22 +155,14 @@ impl Types {
             ("Ring" | "LineString", _) => exact("Array(Point)")?,
             ("Polygon" | "MultiLineString", _) => exact("Array(Ring)")?,
             ("MultiPolygon", _) => exact("Array(Polygon)")?,
-            ("DateTime", _) => Kind::Timestamp {
-                years: 1970..=2105,
-                digits: 0,
-                bytes: 4,
-                zone: Some(self.zone_of(&arguments)?),
-            },
+            ("DateTime", _) => {
+                Kind::Timestamp { years: 1970..=2105, digits: 0, bytes: 4, zone: Some(zone()?) }
+            }
             ("DateTime64", [digits, ..]) => {
                 let digits = digits.parse().ok().filter(|digits| *digits <= 9)?;
-                Kind::Timestamp {
-                    years: 1900..=2261,
-                    digits,
-                    bytes: 8,
-                    zone: Some(self.zone_of(&arguments)?),
-                }
+                Kind::Timestamp { years: 1900..=2261, digits, bytes: 8, zone: Some(zone()?) }
             }
-            _ => Some(plain_kind(head, rest.strip_suffix(')')?)).filter(|it| *it != Kind::Unwritable)?,
+            _ => plain_kind(head, &arguments)?,
         })
     }
 
@@ -209,11 +202,12 @@ fn convert(kind: &Kind, value: &mut Value<'_>) {
     }
 }
 
-fn plain_kind(head: &str, inner: &str) -> Kind {
-    let numbers: Vec<u8> = inner.split(',').filter_map(|it| it.trim().parse().ok()).collect();
-    match (head, &numbers[..]) {
-        ("Enum8", _) => Kind::Enum { bytes: 1, values: enum_values(inner) },
-        ("Enum16", _) => Kind::Enum { bytes: 2, values: enum_values(inner) },
+fn plain_kind(head: &str, arguments: &[&str]) -> Option<Kind> {
+    let numbers: Vec<u8> = arguments.iter().filter_map(|it| it.parse().ok()).collect();
+    let values = || arguments.iter().filter_map(|it| enum_value(it)).collect();
+    Some(match (head, &numbers[..]) {
+        ("Enum8", _) => Kind::Enum { bytes: 1, values: values() },
+        ("Enum16", _) => Kind::Enum { bytes: 2, values: values() },
         ("IPv4" | "IPv6", _) => Kind::Address { is_v6: head == "IPv6" },
         ("Bool", _) => Kind::Boolean,
         ("Float32", _) => Kind::Float,
@@ -225,30 +219,17 @@ fn plain_kind(head: &str, inner: &str) -> Kind {
         ("Date", _) => Kind::Date { years: 1970..=2148, bytes: 2 },
         ("Date32", _) => Kind::Date { years: 1900..=2299, bytes: 4 },
         _ => {
-            match head.trim_start_matches('U').strip_prefix("Int").and_then(|bits| bits.parse::<usize>().ok())
-            {
-                Some(bits @ 8..=128) => Kind::Integer { bytes: bits / 8, is_signed: !head.starts_with('U') },
-                _ => Kind::Unwritable,
-            }
+            let bits: usize = head.trim_start_matches('U').strip_prefix("Int")?.parse().ok()?;
+            (bits <= 128).then_some(Kind::Integer { bytes: bits / 8, is_signed: !head.starts_with('U') })?
         }
-    }
+    })
 }
 
-/// Reads `'a' = 1, 'b' = 2`. It leaves out names with control characters, which have other escapes.
-fn enum_values(list: &str) -> Vec<(String, i16)> {
-    let (mut chars, mut values) = (list.chars(), Vec::new());
-    while chars.any(|c| c == '\'') {
-        let (mut name, mut is_plain) = (String::new(), true);
-        while let Some(c) = chars.next().filter(|c| *c != '\'') {
-            let escaped = if c == '\\' { chars.next() } else { None };
-            is_plain &= escaped.is_none_or(|c| c == '\\' || c == '\'');
-            name.push(escaped.unwrap_or(c));
-        }
-        let number: String = chars.by_ref().take_while(|c| *c != ',').collect();
-        let number = number.trim_matches([' ', '=']).parse().ok().filter(|_| is_plain);
-        values.extend(number.map(|number| (name, number)));
-    }
-    values
+/// Reads `'a' = 1`. None for a name with control characters, which have other escapes.
+fn enum_value(argument: &str) -> Option<(String, i16)> {
+    let (literal, number) = argument.rsplit_once(" = ")?;
+    let name = unquoted(&mut literal.chars().skip(1), '\'');
+    (quoted(&name, '\'') == literal).then_some((name, number.parse().ok()?))
 }
 
 /// Splits the arguments of a type or an engine, up to the parenthesis that ends them.

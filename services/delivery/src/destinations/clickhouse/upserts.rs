@@ -10,7 +10,7 @@ use super::ClickHouse;
 use super::binary::BinaryRow;
 use super::catalog::Stored;
 use super::insert::{Insert, Token};
-use super::lookups::{KEY_BYTES_MAX, Lookups};
+use super::lookups::KEY_BYTES_MAX;
 use super::round::{Operation, ROUND_BYTES_MAX, Round, Step, Writes, version_of};
 use super::types::{DELETED, POSITION, VERSION};
 use crate::batch::{Batch, share_thread};
@@ -25,8 +25,8 @@ use crate::destinations::tables::{Dialect, Rules};
 const READS_MAX: usize = 2000;
 
 pub(super) struct Upserts<'a> {
-    destination: &'a ClickHouse,
-    stored: &'a Stored,
+    pub(super) destination: &'a ClickHouse,
+    pub(super) stored: &'a Stored,
     batch: &'a Batch,
     rejections: &'a mut Rejections,
     versions: Versions,
@@ -54,10 +54,6 @@ impl<'a> Upserts<'a> {
             truncate,
             reads_max: READS_MAX,
         }
-    }
-
-    fn lookups(&self) -> Lookups<'a> {
-        Lookups { destination: self.destination, stored: self.stored }
     }
 
     pub(super) async fn write(&mut self, records: &[usize]) -> Result<(), Failure> {
@@ -201,8 +197,8 @@ impl<'a> Upserts<'a> {
                 others.insert(&step.key);
             }
         }
-        let mut latest = self.lookups().latest(&sources, &columns).await?;
-        latest.extend(self.lookups().latest(&others, &BTreeSet::new()).await?);
+        let mut latest = self.latest(&sources, &columns).await?;
+        latest.extend(self.latest(&others, &BTreeSet::new()).await?);
         let Upserts { stored, checks_order, truncate, .. } = *self;
         Ok(Round { stored, checks_order, truncate, latest, sources }
             .decide(steps, self.batch.stops_at_rejection))
@@ -222,7 +218,7 @@ impl<'a> Upserts<'a> {
         // Without versions, a repeated delete removes later rows, so they must be stored again.
         let token = if stored.has_versions { Token::OfRows(batch_id(&batch.plan)) } else { Token::Random };
         let Some(why) = insert.send(&rows, token).await? else {
-            self.lookups().delete(&writes.deletes).await?;
+            self.delete_keys(&writes.deletes).await?;
             return Ok(Vec::new());
         };
         let mut bad_keys = BTreeSet::new();
@@ -257,7 +253,7 @@ impl<'a> Upserts<'a> {
     async fn delete_older(&self, mark: Mark, version: u64) -> Result<(), Failure> {
         let mut last = None;
         loop {
-            let rows = self.lookups().keys_after(last.as_ref()).await?;
+            let rows = self.keys_after(last.as_ref()).await?;
             let steps: Vec<_> = rows.into_iter().map(|row| self.delete(row, mark, version)).collect();
             if steps.is_empty() {
                 return Ok(());
