@@ -60,9 +60,7 @@ impl Keys {
                 "the record needs a key of 1 to {KEY_FIELDS_MAX} fields, or key.fields"
             )));
         }
-        let is_unusable =
-            |it: &Value| matches!(it, Value::Null | Value::List(_) | Value::Map(_) | Value::Struct(_));
-        match key.iter().find(|(_, value)| is_unusable(value)) {
+        match key.iter().find(|(_, value)| value.is_null() || value.is_nested()) {
             Some((name, _)) => Err(RowError(format!("the key field {name:?} is null or nested"))),
             None => Ok(key),
         }

@@ -14,7 +14,7 @@ use hyper::{Method, Response};
 use rows::RowError;
 
 use super::endpoint::{self, Endpoint, header_value};
-use super::payload::{self, Payload, batch_id, derived_id, guid};
+use super::payload::{self, Payload, ascii_json, batch_id, derived_id, guid};
 use super::requests::{self, Encode, Limits, Requests};
 use crate::batch::Batch;
 use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
@@ -191,12 +191,8 @@ fn firehose_headers(
         ));
     }
     if !attributes.is_empty() {
-        let json = serde_json::json!({ "commonAttributes": attributes }).to_string();
-        let ascii = json.encode_utf16().map(|unit| match u8::try_from(unit) {
-            Ok(byte @ ..0x7f) => char::from(byte).to_string(),
-            _ => format!("\\u{unit:04x}"),
-        });
-        headers.push(("x-amz-firehose-common-attributes", ascii.collect()));
+        let json = ascii_json(&serde_json::json!({ "commonAttributes": attributes }));
+        headers.push(("x-amz-firehose-common-attributes", json));
     }
     Ok(headers)
 }

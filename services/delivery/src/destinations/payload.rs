@@ -134,6 +134,19 @@ fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowEr
     Ok(Value::Struct(fields.into_iter().chain(row).map(|(name, value)| (name.into(), value)).collect()))
 }
 
+/// JSON in characters that an HTTP header and every encoding of a database can have.
+pub(super) fn ascii_json(value: &impl serde::Serialize) -> String {
+    let json = serde_json::to_string(value).expect("numbers and strings are valid JSON");
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte @ ..0x7f) => ascii.push(byte.into()),
+            _ => ascii.push_str(&format!("\\u{unit:04x}")),
+        }
+    }
+    ascii
+}
+
 /// Identifies a batch. The offsets count too, because a delivery that is restored from a backup uses its numbers again
 /// for other records. Names of objects derive from it, so it must not change between releases.
 pub(super) fn batch_id(plan: &Plan) -> u128 {

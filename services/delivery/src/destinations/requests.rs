@@ -4,11 +4,10 @@
 //! request's records are encoded at a time.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flate2::write::GzEncoder;
+use protocol::batch::{Compression, compress};
 use rows::RowError;
 
 use super::payload::batch_id;
@@ -78,8 +77,7 @@ impl Limits {
             return body.into();
         }
         headers.push(("content-encoding", "gzip"));
-        let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        encoder.write_all(&body).and_then(|()| encoder.finish()).expect("a vector accepts every write").into()
+        compress(Compression::Gzip, Some(1), &body).into()
     }
 }
 

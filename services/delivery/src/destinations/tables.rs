@@ -4,7 +4,7 @@
 //! overflow column has the exact value. Servers round and truncate silently.
 
 pub(super) mod cell;
-pub(super) mod digits;
+mod digits;
 pub(super) mod layout;
 pub(super) mod search;
 mod sql_store;

@@ -323,9 +323,7 @@ impl Documents {
     ) -> Result<Step, RowError> {
         if let Some(path) = &self.routing {
             let value = path.get(&row).or_else(|| path.get(key));
-            let is_plain =
-                |it: &&Value| !matches!(it, Value::Null | Value::List(_) | Value::Map(_) | Value::Struct(_));
-            let text = value.filter(is_plain).map(|it| it.text().into_owned());
+            let text = value.filter(|it| !it.is_null() && !it.is_nested()).map(|it| it.text().into_owned());
             step.routing = text.filter(|it| (1..=ID_BYTES_MAX).contains(&it.len()));
             if step.routing.is_none() {
                 return Err(RowError(format!(

@@ -18,7 +18,7 @@ use super::connection::Connection;
 use super::types::Product;
 use crate::batch::{Batch, Plan, Record};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::payload::{batch_id, guid};
+use crate::destinations::payload::{ascii_json, batch_id, guid};
 
 const COLUMNS: &str = "delivery_id varchar(36), task bigint, part integer, name varchar(1024), batch bigint NOT NULL, \
     batch_id varchar(36), rejections varchar(65535), PRIMARY KEY (delivery_id, task, part)";
@@ -233,19 +233,6 @@ impl Details {
 /// The key of an advisory lock. Releases must agree on it.
 pub(super) fn lock_key(name: &str) -> u64 {
     digest(&SHA256, name.as_bytes()).as_ref()[..7].iter().fold(0, |key, byte| key << 8 | u64::from(*byte))
-}
-
-/// JSON in characters that every encoding of a database has.
-fn ascii_json(value: &impl Serialize) -> String {
-    let json = serde_json::to_string(value).expect("numbers and strings are valid JSON");
-    let mut ascii = String::with_capacity(json.len());
-    for unit in json.encode_utf16() {
-        match u8::try_from(unit) {
-            Ok(byte) if byte.is_ascii() => ascii.push(byte.into()),
-            _ => ascii.push_str(&format!("\\u{unit:04x}")),
-        }
-    }
-    ascii
 }
 
 /// A former owner that froze in the middle of `COPY` would keep the lock, because no time-out of the server ends that

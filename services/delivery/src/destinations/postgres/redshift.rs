@@ -3,13 +3,10 @@
 //! Redshift has no savepoints, so a row that the server rejects fails the transaction. The search for such rows takes a
 //! transaction for each attempt, so the delivery first checks what it can.
 
-use std::io::Write;
-
 use bucket::{Bucket, Condition, StoreError};
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use host::Host;
+use protocol::batch::{Compression, compress};
 use rows::RowError;
 use serde_json::json;
 
@@ -131,10 +128,12 @@ impl Staging {
                 share_thread(index).await;
                 lines.extend(line(load, index)?);
             }
-            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-            let object = encoder.write_all(&lines).and_then(|()| encoder.finish());
-            let key = format!("{prefix}-{}.json.gz", keys.len());
-            self.put(key, object.expect("a vector accepts every write"), keys).await?;
+            self.put(
+                format!("{prefix}-{}.json.gz", keys.len()),
+                compress(Compression::Gzip, Some(1), &lines),
+                keys,
+            )
+            .await?;
         }
         let (url, table, access) = (&self.url, &load.catalog.table, &self.access);
         let entries: Vec<_> =

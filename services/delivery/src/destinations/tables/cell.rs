@@ -12,8 +12,9 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use rows::{Type, Value};
+use schemas::decimal::Number;
 
-use super::digits::Digits;
+use super::digits;
 use crate::changes::value_bytes;
 
 pub(crate) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
@@ -91,7 +92,7 @@ pub(crate) enum Cell<'a> {
     Boolean(bool),
     Integer(i128),
     /// The text is a valid number, and keeps the zeros at its end.
-    Decimal(Digits, Cow<'a, str>),
+    Decimal(Number<'static>, Cow<'a, str>),
     Float(f32),
     Double(f64),
     Text(Cow<'a, str>),
@@ -260,7 +261,7 @@ fn number<'a>(value: &'a Value<'_>) -> Converted<Cow<'a, str>> {
 fn integer(value: &Value<'_>, bytes: usize, is_signed: bool) -> Converted<i128> {
     let number = match value {
         Value::Long(number) => i128::from(*number),
-        _ => Digits::parse(&number(value)?).ok_or("it is not a number")?.unscaled(0).ok_or(INEXACT)?,
+        _ => digits::parse(&number(value)?).ok_or("it is not a number")?.unscaled(0).ok_or(INEXACT)?,
     };
     let bits = (8 * bytes - usize::from(is_signed)).min(127);
     let fits = number >> bits == 0 || is_signed && number >> bits == -1;
@@ -269,12 +270,12 @@ fn integer(value: &Value<'_>, bytes: usize, is_signed: bool) -> Converted<i128> 
 
 fn decimal<'a>(value: &'a Value<'_>, limits: Option<(i64, i64)>, rounds: bool) -> Converted<Cell<'a>> {
     let text = number(value)?;
-    let digits = Digits::parse(&text).ok_or("it is not a number, or is out of range")?;
+    let digits = digits::parse(&text).ok_or("it is not a number, or is out of range")?.into_owned();
     let Some((precision, scale)) = limits.filter(|(precision, scale)| !digits.fits(*precision, *scale))
     else {
         return Ok(Cell::Decimal(digits, text));
     };
-    let rounded = digits.rounded(scale).filter(|it| it.fits(precision, scale)).ok_or(INEXACT)?;
+    let rounded = digits::rounded(&digits, scale).filter(|it| it.fits(precision, scale)).ok_or(INEXACT)?;
     let text = rounded.plain().into();
     rounds.then_some(Cell::Decimal(rounded, text)).ok_or(NEEDS_ROUNDING)
 }
@@ -284,7 +285,8 @@ fn float<F: FromStr + LowerExp + Copy + Into<f64>>(value: &Value<'_>, rounds: bo
     if ["NaN", "inf", "-inf", "Infinity", "-Infinity"].contains(&&*text) {
         return text.parse().map_err(|_| OTHER_TYPE);
     }
-    if let Some(exact) = Digits::parse(&text).ok_or("it is not a number, or is out of range")?.float(&text) {
+    let number = digits::parse(&text).ok_or("it is not a number, or is out of range")?;
+    if let Some(exact) = digits::float(&number, &text) {
         return Ok(exact);
     }
     let nearest = text.parse().ok().filter(|it: &F| f64::is_finite((*it).into())).ok_or(INEXACT)?;

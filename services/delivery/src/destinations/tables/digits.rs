@@ -1,7 +1,6 @@
 //! Decimal numbers of any size, to check that a column stores a number exactly.
 
 use std::fmt::LowerExp;
-use std::ops::Deref;
 use std::str::FromStr;
 
 use schemas::decimal::Number;
@@ -11,42 +10,28 @@ const EXPONENT_MAX: i64 = 1000;
 /// No double has more significant digits.
 const FLOAT_DIGITS_MAX: usize = 800;
 
-/// A number within `EXPONENT_MAX`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Digits(Number<'static>);
-
-impl Digits {
-    pub(crate) fn parse(text: &str) -> Option<Digits> {
-        let number = Number::parse(text)?;
-        (number.last_place().abs() <= EXPONENT_MAX).then(|| Digits(number.into_owned()))
-    }
-
-    /// Rounds a half away from zero, as PostgreSQL does.
-    pub(crate) fn rounded(&self, scale: i64) -> Option<Digits> {
-        let shifted = Digits::parse(&format!("{}e{scale}", self.plain()))?.plain();
-        let (sign, size) = shifted.split_at(shifted.starts_with('-').into());
-        let (whole, fraction) = size.split_once('.').unwrap_or((size, "0"));
-        let mut digits = format!("0{whole}").into_bytes();
-        if fraction >= "5" {
-            let last = digits.iter().rposition(|digit| *digit != b'9')?;
-            digits[last] += 1;
-            digits[last + 1..].fill(b'0');
-        }
-        Digits::parse(&format!("{sign}{}e{}", str::from_utf8(&digits).ok()?, -scale))
-    }
-
-    /// The nearest float, if it prints as the same digits.
-    pub(crate) fn float<F: FromStr + LowerExp>(&self, text: &str) -> Option<F> {
-        text.parse().ok().filter(|float| self.is_printed_by(float, FLOAT_DIGITS_MAX))
-    }
+/// None beyond `EXPONENT_MAX`.
+pub(super) fn parse(text: &str) -> Option<Number<'_>> {
+    Number::parse(text).filter(|number| number.last_place().abs() <= EXPONENT_MAX)
 }
 
-impl Deref for Digits {
-    type Target = Number<'static>;
-
-    fn deref(&self) -> &Number<'static> {
-        &self.0
+/// Rounds a half away from zero, as PostgreSQL does.
+pub(super) fn rounded(number: &Number<'_>, scale: i64) -> Option<Number<'static>> {
+    let shifted = parse(&format!("{}e{scale}", number.plain()))?.plain();
+    let (sign, size) = shifted.split_at(shifted.starts_with('-').into());
+    let (whole, fraction) = size.split_once('.').unwrap_or((size, "0"));
+    let mut digits = format!("0{whole}").into_bytes();
+    if fraction >= "5" {
+        let last = digits.iter().rposition(|digit| *digit != b'9')?;
+        digits[last] += 1;
+        digits[last + 1..].fill(b'0');
     }
+    parse(&format!("{sign}{}e{}", str::from_utf8(&digits).ok()?, -scale)).map(Number::into_owned)
+}
+
+/// The float nearest to the text of `number`, if it prints as the same digits.
+pub(super) fn float<F: FromStr + LowerExp>(number: &Number<'_>, text: &str) -> Option<F> {
+    text.parse().ok().filter(|float| number.is_printed_by(float, FLOAT_DIGITS_MAX))
 }
 
 #[cfg(test)]
@@ -58,23 +43,23 @@ mod tests {
         for (text, scale, plain) in
             [("1.25", 1, "1.3"), ("-99.96", 1, "-100"), ("0.049", 1, "0"), ("150", -2, "200")]
         {
-            assert_eq!(Digits::parse(text).unwrap().rounded(scale).unwrap().plain(), plain);
+            assert_eq!(rounded(&parse(text).unwrap(), scale).unwrap().plain(), plain);
         }
     }
 
     #[test]
     fn every_notation_of_a_number_has_the_same_digits() {
         for (text, plain) in [("1.50", "1.5"), ("-15e-3", "-0.015"), ("1.5E+3", "1500"), ("-0.00e9", "0")] {
-            assert_eq!(Digits::parse(text).unwrap().plain(), plain);
+            assert_eq!(parse(text).unwrap().plain(), plain);
         }
         for text in ["", "-", ".5", "1e", " 1", "0x1", "1e1001", "1e99999999999", "NaN"] {
-            assert_eq!(Digits::parse(text), None, "{text}");
+            assert_eq!(parse(text), None, "{text}");
         }
     }
 
     #[test]
     fn a_float_must_print_as_the_same_digits() {
-        let double = |text| Digits::parse(text).unwrap().float::<f64>(text);
+        let double = |text| float::<f64>(&parse(text).unwrap(), text);
         assert_eq!([double("0.1"), double("0.10000000000000001")], [Some(0.1); 2]);
         assert_eq!([double("9007199254740993"), double("1e400"), double("1e-400")], [None; 3]);
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Details, PART_BYTES_MAX, Progress, StoredRejection, ascii_json, stored_rejections};
+use super::{Details, PART_BYTES_MAX, Progress, StoredRejection, stored_rejections};
 use crate::batch::{Batch, Plan, Record};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::payload::{batch_id, guid};
+use crate::destinations::payload::{ascii_json, batch_id, guid};
 use crate::destinations::postgres::connection::Connection;
 
 type Piece = (Vec<StoredRejection>, Details);
