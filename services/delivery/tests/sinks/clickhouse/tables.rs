@@ -22,9 +22,9 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
         s SimpleAggregateFunction(sum, UInt64), m Map(String, Tuple(Decimal(9, 2), Bool)), flag UInt8, \
         codes Array(FixedString(3))";
     let rows = [
-        r#"{"id":0,"flag":true,"codes":["a"],"m":{"k":[1,1]},"t":{"a":true}}"#,
+        r#"{"id":0,"flag":true,"codes":["a"],"m":{"k":[1,1]},"t":{"a":true,"e":"x("}}"#,
         r#"{"id":1,"at":"2024-01-02 10:00:00","ms":["2024-07-01 01:02:03.004"],"j":{"a":{"b":1}},"s":5,"p":[1,2]}"#,
-        r#"{"id":2,"t":{"b, c":"x","a":1},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":null}"#,
+        r#"{"id":2,"t":{"b, c":"x","a":1,"e":"x("},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":null}"#,
         r#"{"id":3,"user":{"name":"Ann"},"items":{"sku":["a"],"n":[2]}}"#,
         r#"{"id":4,"user.name":"Bo","items.sku":["b"],"items.n":[3]}"#,
     ];
@@ -41,7 +41,7 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
     assert_eq!(destination.write(&batch_of(0, 0, &rows)).await, Ok(vec![]));
     assert_eq!(server.sql("SELECT * FROM ours ORDER BY id"), server.sql("SELECT * FROM theirs ORDER BY id"));
     let rows = [
-        r#"{"id":5,"Items":[{"sku":"a","n":2},{"SKU":"b"}]}"#,
+        r#"{"id":5,"Items":[{"sku":"a","n":2},{"SKU":"b"}],"t":{"a":1}}"#,
         r#"{"items":7}"#,
         r#"{"items":[{"other":1}]}"#,
         r#"{"user":{"other":1}}"#,
@@ -49,7 +49,7 @@ async fn rows_equal_those_that_the_server_reads_from_json() {
         r#"{"j":[1]}"#,
     ];
     assert_eq!(indexes(&destination.write(&batch_of(1, 4, &rows)).await.unwrap()), [1, 2, 3, 4, 5]);
-    assert_eq!(server.sql("SELECT items.sku, items.n FROM ours WHERE id = 5"), "['a','b']|[2,0]\n");
+    assert_eq!(server.sql("SELECT items.sku, items.n, t.e FROM ours WHERE id = 5"), "['a','b']|[2,0]|x(\n");
 }
 
 #[tokio::test]
