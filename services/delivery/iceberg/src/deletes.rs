@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use rows::{Column, Compression, ParquetWriter, Row, RowError, Type, Value};
 
 use crate::Error;
-use crate::file_reader::owned;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::Partition;
@@ -55,7 +54,7 @@ impl Table {
             if file.content == Content::Data {
                 let deleted = deleted.remove(&file.path).unwrap_or_default();
                 self.scan(file, &schema.columns, |position, row| {
-                    all.extend((!deleted.contains(&position)).then(|| owned(row)));
+                    all.extend((!deleted.contains(&position)).then(|| rows::owned_row(row)));
                     Ok(())
                 })
                 .await?;

@@ -109,7 +109,3 @@ impl Table {
         Ok(())
     }
 }
-
-pub(crate) fn owned(row: Row<'_>) -> Row<'static> {
-    rows::Value::Struct(row).into_owned().into_row("")
-}

@@ -15,7 +15,7 @@ use rows::{Column, Row, RowError, Type, Value};
 
 use crate::Error;
 use crate::deletes::Positions;
-use crate::file_reader::{FileReader, owned};
+use crate::file_reader::FileReader;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::{Partition, datum, single_value, widest};
@@ -203,7 +203,7 @@ impl Table {
                             json.clear();
                             rows::write_row(&row, &mut json);
                             bytes += json.len() + size_of_val(&row[..]);
-                            found.insert(place, owned(row));
+                            found.insert(place, rows::owned_row(row));
                         }
                         Ok(())
                     })

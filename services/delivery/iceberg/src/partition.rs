@@ -218,10 +218,7 @@ impl Spec {
                 return Err(RowError(format!("the partition field {:?} has no value", field.path[0])));
             }
             let first = parts.iter().find_map(|row| rows::field(row, &field.path[0]));
-            let value = field.path[1..].iter().fold(first, |value, name| match value {
-                Some(Value::Struct(inner)) => rows::field(inner, name),
-                _ => None,
-            });
+            let value = field.path[1..].iter().fold(first, |value, name| value?.member(name));
             let name = &field.path[field.path.len() - 1];
             let value = value.unwrap_or(&Value::Null).fit(&widest(&field.source), name)?;
             // Truncation rounds down, so it can leave the range of the column.

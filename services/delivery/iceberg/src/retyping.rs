@@ -72,12 +72,8 @@ fn is_empty_object(json: &str) -> bool {
 }
 
 fn without_ids(column: &Column) -> Column {
-    let kind = match &column.kind {
-        Type::List(element) => Type::List(Box::new(without_ids(element))),
-        Type::Map(pair) => Type::Map(Box::new(pair.each_ref().map(without_ids))),
-        Type::Struct(fields) => Type::Struct(fields.iter().map(without_ids).collect()),
-        kind => kind.clone(),
-    };
+    let mut kind = column.kind.clone();
+    kind.children_mut().iter_mut().for_each(|child| *child = without_ids(child));
     Column::new(&column.name, kind)
 }
 

@@ -207,13 +207,10 @@ impl Schema {
     /// The schema in which JSON is plain text, for copying rows exactly.
     pub(crate) fn without_json(mut self) -> Schema {
         fn convert(column: &mut Column) {
-            match &mut column.kind {
-                kind @ Type::Json => *kind = Type::String,
-                Type::List(element) => convert(element),
-                Type::Map(pair) => pair.iter_mut().for_each(convert),
-                Type::Struct(columns) => columns.iter_mut().for_each(convert),
-                _ => {}
+            if column.kind == Type::Json {
+                column.kind = Type::String;
             }
+            column.kind.children_mut().iter_mut().for_each(convert);
         }
         self.columns.iter_mut().for_each(convert);
         self

@@ -85,7 +85,7 @@ impl Type {
         }
     }
 
-    fn children_mut(&mut self) -> &mut [Column] {
+    pub fn children_mut(&mut self) -> &mut [Column] {
         match self {
             Type::List(element) => std::slice::from_mut(element),
             Type::Map(entry) => &mut entry[..],

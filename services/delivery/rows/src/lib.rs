@@ -44,4 +44,4 @@ pub use planner::{Planner, Rest};
 pub use projection::Projection;
 pub use store::Store;
 pub use typed::{ConnectSchema, ConnectType, Mapping, SchemaDecoder};
-pub use value::{Row, RowError, Value, drop_row, field};
+pub use value::{Row, RowError, Value, drop_row, field, owned_row};

@@ -57,6 +57,11 @@ pub fn field<'r, 'a>(row: &'r Row<'a>, name: &str) -> Option<&'r Value<'a>> {
     row.iter().find(|(known, _)| known == name).map(|(_, value)| value)
 }
 
+/// A row that borrows nothing.
+pub fn owned_row(row: Row<'_>) -> Row<'static> {
+    row.into_iter().map(|(name, value)| (name.into_owned().into(), value.into_owned())).collect()
+}
+
 /// Faster than `drop`, which calls a recursive destructor also for the values that own nothing.
 pub fn drop_row(row: Row<'_>) {
     let owns_nothing = |field: &(Cow<str>, Value)| {
@@ -81,6 +86,11 @@ pub fn drop_row(row: Row<'_>) {
 impl<'a> Value<'a> {
     pub fn as_str(&self) -> Option<&str> {
         if let Value::String(text) = self { Some(text) } else { None }
+    }
+
+    /// The field of a struct with exactly this name.
+    pub fn member(&self, name: &str) -> Option<&Value<'a>> {
+        if let Value::Struct(row) = self { field(row, name) } else { None }
     }
 
     pub fn is_null(&self) -> bool {
@@ -135,9 +145,7 @@ impl<'a> Value<'a> {
             Value::Map(entries) => Value::Map(
                 entries.into_iter().map(|(key, value)| (key.into_owned(), value.into_owned())).collect(),
             ),
-            Value::Struct(row) => Value::Struct(
-                row.into_iter().map(|(name, value)| (name.into_owned().into(), value.into_owned())).collect(),
-            ),
+            Value::Struct(row) => Value::Struct(owned_row(row)),
         }
     }
 

@@ -23,14 +23,14 @@ impl<'a> Markers<'a> {
     pub(super) fn read(settings: &'a Settings, value: &mut Value<'a>, envelope: Envelope) -> Markers<'a> {
         let has_placeholders = settings.follows_placeholders && unify_placeholders(value);
         let is_unread = |name: &str| settings.expression.as_ref().is_some_and(|it| !it.reads_field(name));
-        let row = if envelope == Envelope::Absent { Some(&*value) } else { member(value, "payload") };
+        let row = if envelope == Envelope::Absent { Some(&*value) } else { value.member("payload") };
         let deleted = settings.deleted_field.as_deref().and_then(|name| {
-            let flag = member(row?, name)?;
+            let flag = row?.member(name)?;
             is_unread(name).then(|| (name, flag.clone()))
         });
         let may_lose_source = settings.mode == Mode::Debezium
             && settings.expression.as_ref().is_some_and(|it| !it.only_filters());
-        let source = row.filter(|_| may_lose_source).and_then(|row| member(row, "source")).cloned();
+        let source = row.filter(|_| may_lose_source).and_then(|row| row.member("source")).cloned();
         Markers { has_placeholders, deleted, source, settings }
     }
 
@@ -55,10 +55,6 @@ impl<'a> Markers<'a> {
         }
         Ok(())
     }
-}
-
-fn member<'v, 'a>(value: &'v Value<'a>, name: &str) -> Option<&'v Value<'a>> {
-    if let Value::Struct(row) = value { rows::field(row, name) } else { None }
 }
 
 /// Returns whether there are any.

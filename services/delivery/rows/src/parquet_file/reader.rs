@@ -1,6 +1,5 @@
 //! Reads the rows of a file, which other programs may have written.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use super::footer::{ParquetFooter, Pieces};
 use super::types::{self, Stored};
 use crate::fault::shown;
 use crate::value::DEPTH_MAX;
-use crate::{Column, Row, Type, Value};
+use crate::{Column, Row, Type, Value, owned_row};
 
 /// The rows that are decoded in one step.
 const BATCH_ROWS: usize = 256;
@@ -121,8 +120,7 @@ impl Iterator for ParquetReader {
     type Item = Read<Row<'static>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let owned = |(name, value): (Cow<str>, Value)| (name.into_owned().into(), value.into_owned());
-        let row = self.next_row().map(|row| row.map(|row| row.into_iter().map(owned).collect()));
+        let row = self.next_row().map(|row| row.map(owned_row));
         if row.is_err() {
             self.groups_left = 0..0;
             self.group_rows_left = 0;

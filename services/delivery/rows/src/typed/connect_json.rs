@@ -6,7 +6,7 @@ use schemas::avro::TimeUnit;
 
 use super::{ConnectType, Mapping, Size, columns_of};
 use crate::fault::Fault;
-use crate::{Column, RowError, Type, Value, field};
+use crate::{Column, RowError, Type, Value};
 
 /// Gives payloads the types of one schema.
 #[derive(Debug)]
@@ -67,16 +67,12 @@ impl ConnectSchema {
     }
 }
 
-fn member<'v, 'a>(object: &'v Value<'a>, name: &str) -> Option<&'v Value<'a>> {
-    if let Value::Struct(members) = object { field(members, name) } else { None }
-}
-
 fn text<'v>(object: &'v Value<'_>, name: &str) -> Option<&'v str> {
-    member(object, name)?.as_str()
+    object.member(name)?.as_str()
 }
 
 fn logical_type(schema: &Value<'_>) -> Option<ConnectType> {
-    ConnectType::named(text(schema, "name")?, |name| text(member(schema, "parameters")?, name))
+    ConnectType::named(text(schema, "name")?, |name| text(schema.member("parameters")?, name))
 }
 
 impl Node {
@@ -85,8 +81,8 @@ impl Node {
         if let Some(logical) = logical_type(schema).filter(|_| !is_ignored) {
             return Node::Logical(logical);
         }
-        let child = |name| member(schema, name).map_or(Node::Unknown, |it| Node::new(it, mapping));
-        match text(schema, "type").or_else(|| member(schema, "fields").map(|_| "struct")) {
+        let child = |name| schema.member(name).map_or(Node::Unknown, |it| Node::new(it, mapping));
+        match text(schema, "type").or_else(|| schema.member("fields").map(|_| "struct")) {
             Some("boolean") => Node::Plain(Type::Boolean),
             Some("int16") => Node::Short,
             Some("int8" | "int32") => Node::Plain(Type::Int),
@@ -114,7 +110,7 @@ impl Node {
             (Some(Decimal { scale, .. }), _) => Node::Logical(Decimal { precision: 38, scale }),
             (Some(VariableDecimal), _) => Node::VariableFraction,
             (_, Some("bytes")) => Node::Logical(Bytes),
-            _ => match member(schema, "items").filter(|items| member(items, "fields").is_none()) {
+            _ => match schema.member("items").filter(|items| items.member("fields").is_none()) {
                 Some(items) => Node::List(Box::new(Node::basic(items))),
                 None => Node::with_fields(schema, &Node::basic),
             },
@@ -122,7 +118,7 @@ impl Node {
     }
 
     fn with_fields(schema: &Value<'_>, node: &dyn Fn(&Value<'_>) -> Node) -> Node {
-        let Some(Value::List(fields)) = member(schema, "fields") else {
+        let Some(Value::List(fields)) = schema.member("fields") else {
             return Node::Struct(BTreeMap::new());
         };
         let fields = fields.iter().enumerate();

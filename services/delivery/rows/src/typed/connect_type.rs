@@ -11,7 +11,7 @@ use super::large_decimal;
 use crate::column::PRECISION_MAX;
 use crate::fault::Fault;
 use crate::fit::{DAY_MICROS, parse};
-use crate::{Type, Value, field, from_big_endian};
+use crate::{Type, Value, from_big_endian};
 
 /// A longer string of bits is not padded. An empty value could otherwise become a large text.
 const PADDED_BITS_MAX: usize = 1024;
@@ -153,9 +153,9 @@ impl ConnectType {
             (ConnectType::Bytes, _) => Some(Value::Bytes(bytes(value)?.into_owned().into())),
             (ConnectType::Bits { length }, _) => Some(Value::String(bits(&bytes(value)?, length).into())),
             (ConnectType::Decimal { scale, .. }, _) => decimal(value, &self.column_type(), scale),
-            (ConnectType::VariableDecimal, Value::Struct(fields)) => {
-                let Value::Long(scale) = field(fields, "scale")? else { return None };
-                large_decimal(&bytes(field(fields, "value")?)?, i32::try_from(*scale).ok()?).ok()
+            (ConnectType::VariableDecimal, _) => {
+                let Value::Long(scale) = value.member("scale")? else { return None };
+                large_decimal(&bytes(value.member("value")?)?, i32::try_from(*scale).ok()?).ok()
             }
             (_, Value::Long(number)) => self.read_integer(*number),
             (_, Value::String(text)) => self.read_text(text),

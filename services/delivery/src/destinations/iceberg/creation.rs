@@ -121,9 +121,7 @@ pub(super) async fn start<'a>(
                         .map(|()| creation.shape.count(record));
                 }
                 Change::Skip => return Ok(()),
-                Change::Delete { key } | Change::Move { from: key, .. } => {
-                    Some(Value::Struct(key).into_owned().into_row(""))
-                }
+                Change::Delete { key } | Change::Move { from: key, .. } => Some(rows::owned_row(key)),
                 Change::Truncate => None,
             };
             if settings.changes.keeps_positions() && deletes.len() < EARLY_DELETES_MAX {
