@@ -209,15 +209,14 @@ impl Spec {
         Ok(Spec { id: id_of(&json["spec-id"]).unwrap_or(0), fields, fields_json: json["fields"].clone() })
     }
 
-    /// The partition of a row that consists of `parts`, and whose `absent` fields are not known yet. The result stays the
-    /// same when a column is widened.
-    pub fn partition(&self, parts: &[&Row<'_>], absent: &[String]) -> Result<Partition, RowError> {
+    /// The partition of a row whose `absent` fields are not known yet. It stays the same when a column is widened.
+    pub fn partition(&self, row: &Row<'_>, absent: &[String]) -> Result<Partition, RowError> {
         let mut values = Vec::with_capacity(self.fields.len());
         for field in &self.fields {
             if absent.contains(&field.path[0]) {
                 return Err(RowError(format!("the partition field {:?} has no value", field.path[0])));
             }
-            let first = parts.iter().find_map(|row| rows::field(row, &field.path[0]));
+            let first = rows::field(row, &field.path[0]);
             let value = field.path[1..].iter().fold(first, |value, name| value?.member(name));
             let name = &field.path[field.path.len() - 1];
             let value = value.unwrap_or(&Value::Null).fit(&widest(&field.source), name)?;

@@ -159,44 +159,33 @@ impl Schema {
         find(&self.columns, id)
     }
 
-    /// Fails if a required column is null in a row that consists of `parts`. The `absent` fields are added later.
-    pub fn check_required(&self, parts: &[&Row<'_>], absent: &[String]) -> Result<(), RowError> {
-        if self.required.is_empty() { Ok(()) } else { self.check_fields(parts, absent, &self.columns) }
+    /// The first required column that is null, and then the columns around it. The `absent` fields are added later.
+    pub fn unfilled(&self, row: &Row<'_>, absent: &[String]) -> Option<Vec<&Column>> {
+        let present = self.columns.iter().filter(|it| !absent.contains(&it.name));
+        if self.required.is_empty() { None } else { self.unfilled_field(row, present) }
     }
 
-    fn check_fields(
+    fn unfilled_field<'c>(
         &self,
-        parts: &[&Row<'_>],
-        absent: &[String],
-        columns: &[Column],
-    ) -> Result<(), RowError> {
-        let is_nested = |it: &Column| matches!(it.kind, Type::Struct(_) | Type::List(_) | Type::Map(_));
-        let mut relevant =
-            columns.iter().filter(|it| (is_nested(it) || self.is_required(it)) && !absent.contains(&it.name));
-        relevant.try_for_each(|column| {
-            let value = parts.iter().find_map(|row| rows::field(row, &column.name));
-            self.check_value(value.unwrap_or(&Value::Null), column)
-        })
+        row: &Row<'_>,
+        columns: impl Iterator<Item = &'c Column>,
+    ) -> Option<Vec<&'c Column>> {
+        let mut relevant = columns.filter(|it| it.kind.is_nested() || self.is_required(it));
+        relevant.find_map(|it| self.unfilled_part(rows::field(row, &it.name).unwrap_or(&Value::Null), it))
     }
 
-    fn check_value(&self, value: &Value<'_>, column: &Column) -> Result<(), RowError> {
-        match (value, &column.kind) {
-            (Value::Null, _) if self.is_required(column) => Err(RowError(format!(
-                "the field {:?} is missing or null, but the table requires it",
-                column.name
-            ))),
-            (Value::Struct(row), Type::Struct(columns)) => self.check_fields(&[row], &[], columns),
-            (Value::Struct(row), Type::Map(pair)) => {
-                row.iter().try_for_each(|it| self.check_value(&it.1, &pair[1]))
-            }
-            (Value::Map(all), Type::Map(pair)) => {
-                all.iter().try_for_each(|it| self.check_value(&it.1, &pair[1]))
-            }
-            (Value::List(all), Type::List(element)) => {
-                all.iter().try_for_each(|it| self.check_value(it, element))
-            }
-            _ => Ok(()),
-        }
+    fn unfilled_part<'c>(&self, value: &Value<'_>, column: &'c Column) -> Option<Vec<&'c Column>> {
+        let in_item = |item: &Value<'_>| self.unfilled_part(item, column.kind.children().last()?);
+        let mut path = match (value, &column.kind) {
+            (Value::Null, _) if self.is_required(column) => Vec::new(),
+            (Value::Struct(row), Type::Struct(columns)) => self.unfilled_field(row, columns.iter())?,
+            (Value::Struct(row), Type::Map(_)) => row.iter().find_map(|it| in_item(&it.1))?,
+            (Value::Map(all), Type::Map(_)) => all.iter().find_map(|it| in_item(&it.1))?,
+            (Value::List(all), Type::List(_)) => all.iter().find_map(in_item)?,
+            _ => return None,
+        };
+        path.push(column);
+        Some(path)
     }
 
     pub fn writer(&self) -> rows::ParquetWriter {

@@ -235,3 +235,41 @@ fn a_time_outside_of_a_day_is_rejected() {
         }
     });
 }
+
+#[test]
+fn a_value_that_does_not_fit_a_required_column_is_rejected_with_its_cause() {
+    for mode in [&[NEW][..], &[NEW, ("mode", "upsert"), ("key.fields", "id")]] {
+        simulate(1, |store, context| async move {
+            let good = json!({"id": 1, "n": 1.5, "s": {"b": true}, "l": [true], "other": true});
+            let first =
+                batch_of(0, 0, &[&good.to_string(), &good.to_string().replace(r#"r":true"#, r#"r":[]"#)]);
+            open(mode, &context).write(&first).await.unwrap();
+            let (key, mut table) = metadata(&store);
+            let fields =
+                table["schemas"].as_array_mut().unwrap().last_mut().unwrap()["fields"].as_array_mut();
+            for field in fields.unwrap() {
+                match field["name"].as_str().unwrap() {
+                    "n" | "l" => field["required"] = true.into(),
+                    "s" => field["type"]["fields"][0]["required"] = true.into(),
+                    _ => {}
+                }
+            }
+            store.insert(&key, table.to_string());
+            let cases = [
+                (
+                    json!({"n": "x", "other": []}),
+                    "field n: the value is a string that a column of type double",
+                ),
+                (json!({"s": {"b": 2}}), "field b: the value is an integer that a column of type boolean"),
+                (json!({"l": [true, 2]}), "field l[1]: the value is an integer"),
+                (json!({"n": null, "other": []}), r#"the field "n" is missing or null"#),
+            ];
+            for (number, (change, reason)) in (2..).zip(cases) {
+                let mut value = good.clone();
+                value.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+                let rejections = open(mode, &context).write(&one(number, value)).await.unwrap();
+                assert!(rejections[0].reason.starts_with(reason), "{rejections:?}");
+            }
+        });
+    }
+}

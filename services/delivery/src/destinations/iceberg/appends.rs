@@ -91,13 +91,17 @@ impl<'a> Appends<'a> {
             return Ok(false);
         }
         self.target.batch.overflows.note(index, self.shape.overflowed());
-        self.push(index, row)
+        self.push(index, row).map_err(|error| match self.shape.overflowed() {
+            [] => error,
+            // The writer sees only the null that has replaced a value.
+            _ => self.target.check_required(row, &[]).err().unwrap_or(error),
+        })
     }
 
     #[inline]
     fn push(&mut self, index: usize, row: &mut Row<'_>) -> Result<bool, RowError> {
         self.target.origin.add_to(row, &self.target.batch.records[index]);
-        let partition = self.target.spec.partition(&[&*row], &[])?;
+        let partition = self.target.spec.partition(row, &[])?;
         if self.files.len() == OPEN_FILES_MAX && !self.files.contains_key(&partition) {
             return Ok(false);
         }

@@ -50,15 +50,14 @@ pub(super) async fn write(
 }
 
 impl<'a> Assembly<'a> {
-    fn overflow(&self) -> Option<&str> {
-        self.target.settings.fitting.overflow.as_deref().map(|name| self.shape.column_name(name))
-    }
-
     fn stored_columns(&self) -> Vec<Column> {
         let rows = &self.selection.rows;
         let needs_all = rows.iter().any(|it| matches!(it.base, Source::Stored(_)));
-        let kept = rows.iter().flat_map(|it| &it.kept).map(|it| self.shape.column_name(&it.0));
-        let names: BTreeSet<_> = kept.chain(self.overflow()).collect();
+        let kept = rows.iter().flat_map(|it| &it.kept).map(|it| it.0.as_str());
+        let names: BTreeSet<_> = kept
+            .chain(self.target.settings.fitting.overflow.as_deref())
+            .map(|it| self.shape.column_name(it))
+            .collect();
         let is_needed =
             |it: &&Column| !is_origin(&it.name) && (needs_all || names.contains(it.name.as_str()));
         self.target.schema.columns.iter().filter(is_needed).cloned().collect()
@@ -70,7 +69,7 @@ impl<'a> Assembly<'a> {
             share_thread(draft.index).await;
             let partition = match draft.partition {
                 Some(number) => Ok(self.selection.partitions[number].clone()),
-                None => self.row(draft).and_then(|row| self.target.spec.partition(&[&row], &[])),
+                None => self.row(draft).and_then(|row| self.target.spec.partition(&row, &[])),
             };
             match partition {
                 Ok(partition) => partitions.entry(partition).or_default().push(draft),
@@ -112,10 +111,7 @@ impl<'a> Assembly<'a> {
     fn stored_value(&self, place: Place, field: &str) -> Option<Value<'static>> {
         let row = &self.stored[&place];
         let name = self.shape.column_name(field);
-        let overflow = match self.overflow().and_then(|it| rows::field(row, it)) {
-            Some(Value::String(text)) => rows::parse_json(text.as_bytes()).ok(),
-            value => value.cloned(),
-        };
+        let overflow = self.target.put_aside(row);
         let aside =
             overflow.into_iter().flat_map(|it| it.into_row("")).find(|it| it.0 == name || it.0 == field);
         match (rows::field(row, name), aside) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use iceberg::{Guesses, Metadata, Partition, Schema, Spec, Table};
 use protocol::CollectMap;
-use rows::{Column, Row, RowError};
+use rows::{Column, Row, RowError, Value};
 
 use super::creation::EarlyDeletes;
 use super::history::{Draft, Effects, History, Source};
@@ -60,6 +60,27 @@ impl<'a> Target<'a> {
 
     pub(super) fn change(&self, index: usize) -> Result<Change<'a>, RowError> {
         self.settings.changes.change(&*self.batch.decoder, &self.batch.records[index])
+    }
+
+    /// The values of a fitted or stored row that are in its overflow column, as a struct.
+    pub(super) fn put_aside<'r>(&self, row: &'r Row<'_>) -> Option<Value<'r>> {
+        let name = self.settings.fitting.overflow.as_deref()?;
+        match &row.iter().find(|it| rows::is_equal_without_case(&it.0, name))?.1 {
+            Value::String(text) => rows::parse_json(text.as_bytes()).ok(),
+            value => Some(value.clone()),
+        }
+    }
+
+    /// Fails if a required column of a fitted row is null, because its value is missing or does not fit.
+    pub(super) fn check_required(&self, row: &Row<'_>, absent: &[String]) -> Result<(), RowError> {
+        let Some(path) = self.schema.unfilled(row, absent) else { return Ok(()) };
+        let Column { name, kind, .. } = path[0];
+        let aside = self.put_aside(row);
+        let value = path.iter().rfold(aside.as_ref(), |outer, column| outer?.member(&column.name));
+        Err(RowError(match value.and_then(|it| it.fit(kind, name).err()) {
+            Some(misfit) => format!("{misfit}, and the table requires the field"),
+            None => format!("the field {name:?} is missing or null, but the table requires it"),
+        }))
     }
 
     /// For a batch that the table already has.
@@ -162,11 +183,10 @@ impl<'a> Selector<'a> {
     ) -> Result<Draft, RowError> {
         let target = self.target;
         let absent: Vec<_> = kept.iter().map(|it| self.shape.column_name(&it.0).to_owned()).collect();
-        let mut origin = Row::new();
-        target.origin.add_to(&mut origin, &target.batch.records[index]);
-        let place = |row: &Row<'_>| {
-            target.schema.check_required(&[row, &origin], &absent)?;
-            match target.spec.partition(&[row, &origin], &absent) {
+        let place = |row: &mut Row<'_>| {
+            target.origin.add_to(row, &target.batch.records[index]);
+            target.check_required(row, &absent)?;
+            match target.spec.partition(row, &absent) {
                 Err(_) if !absent.is_empty() => Ok(None),
                 partition => partition.map(Some),
             }

@@ -250,7 +250,7 @@ impl<'a> Shape<'a> {
         row: &mut Row<'_>,
         schema: Option<&[Column]>,
         has_schema: bool,
-        accept: impl FnOnce(&Row<'_>) -> Result<T, RowError>,
+        accept: impl FnOnce(&mut Row<'_>) -> Result<T, RowError>,
     ) -> Result<T, RowError> {
         self.settings.decode_row(row, &self.columns);
         if self.key == [WHOLE_KEY] {
