@@ -7,7 +7,7 @@ use rows::{Column, ParquetWriter, Row, RowError};
 
 use super::files::FILE_BYTES_MAX;
 use super::origin::check_reserved;
-use super::selection::Target;
+use super::selection::{Selection, Target};
 use super::shape::Shape;
 use crate::batch::share_thread;
 use crate::changes::{Change, Mode};
@@ -17,19 +17,22 @@ const OPEN_FILES_MAX: usize = 16;
 /// The open files may take this much memory, or twice as much as the values of the batch.
 const OPEN_BYTES_MIN: usize = 16 << 20;
 
+type Writers = BTreeMap<Partition, ParquetWriter>;
+
 pub(super) struct Appends<'a> {
-    pub(super) files: BTreeMap<Partition, ParquetWriter>,
-    pub(super) rejections: Vec<Rejection>,
+    files: Writers,
+    rejections: Vec<Rejection>,
     target: &'a Target<'a>,
-    pub(super) shape: Shape<'a>,
+    shape: Shape<'a>,
     /// The schemas of records that add nothing to the table. The decoder limits their number.
     known_schemas: Vec<&'a [Column]>,
     bytes_left: usize,
 }
 
 impl<'a> Appends<'a> {
-    /// None if the batch needs a `Selection`, which decodes each record twice.
-    pub(super) async fn encode(target: &'a Target<'a>, indexes: &[usize]) -> Option<Appends<'a>> {
+    /// The selection has no rows left to write. None if the batch needs `Selection::new`, which decodes
+    /// each record twice.
+    pub(super) async fn encode(target: &'a Target<'a>, indexes: &[usize]) -> Option<(Writers, Selection)> {
         let Target { settings, batch, .. } = *target;
         if settings.changes.mode() != Mode::Append {
             return None;
@@ -58,7 +61,7 @@ impl<'a> Appends<'a> {
                 Err(RowError(reason)) => appends.rejections.push(Rejection { index, reason }),
             }
         }
-        Some(appends)
+        Some((appends.files, Selection::without_rows(target, appends.shape, appends.rejections)))
     }
 
     /// False if the row needs other columns, another file or too much memory.

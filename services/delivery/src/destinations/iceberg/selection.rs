@@ -104,6 +104,7 @@ impl<'a> Target<'a> {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Selection {
     pub(super) schema: Schema,
     pub(super) guesses: Guesses,
@@ -257,13 +258,20 @@ impl Selection {
         rows.sort_by_key(|it| it.index);
         let partitions = numbers.into_iter().map(|(it, number)| (number, it)).collect_map();
         Selection {
-            schema: target.schema.with_columns(shape.columns),
-            guesses: shape.inference.guesses,
             rows,
             partitions: partitions.into_values().collect(),
             effects: history.effects,
-            rejections,
+            ..Selection::without_rows(target, shape, rejections)
         }
+    }
+
+    pub(super) fn without_rows(
+        target: &Target<'_>,
+        shape: Shape<'_>,
+        rejections: Vec<Rejection>,
+    ) -> Selection {
+        let schema = target.schema.with_columns(shape.columns);
+        Selection { schema, guesses: shape.inference.guesses, rejections, ..Selection::default() }
     }
 
     /// The columns that the table must be rewritten for.

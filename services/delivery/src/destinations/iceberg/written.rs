@@ -13,7 +13,6 @@ use super::{assembly, commit_name, note};
 use crate::destination::{Failure, Rejection};
 
 /// The stored rows of a batch. They can be committed again after a conflict.
-#[derive(Default)]
 pub(super) struct Written {
     schema: Schema,
     guesses: Guesses,
@@ -73,39 +72,28 @@ async fn attempt(
     early: &EarlyDeletes,
     indexes: &[usize],
 ) -> Result<Result<Outcome, Vec<Rejection>>, Failure> {
-    let mut files = Files::new(table, target.base);
-    let mut written = Box::<Written>::default();
-    if let Some((writers, rejections, guesses)) =
-        Appends::encode(target, indexes).await.map(|it| (it.files, it.rejections, it.shape.inference.guesses))
-    {
-        if target.stops && !rejections.is_empty() {
-            return Ok(Err(rejections));
-        }
-        for (partition, writer) in writers {
-            files.add(partition, writer).await?;
-        }
-        written.schema = target.schema.clone();
-        written.guesses = guesses;
-        written.rejections = rejections;
-    } else {
-        let selection = Selection::new(target, table, early, indexes).await;
-        if !selection.replaced_columns(target).is_empty() {
-            return Ok(Ok(Outcome::NeedsRewrite(selection.schema, selection.guesses)));
-        }
-        if target.stops && !selection.rejections.is_empty() {
-            return Ok(Err(selection.rejections));
-        }
-        let late = Box::pin(assembly::write(target, table, &selection, &mut files)).await?;
-        if !late.is_empty() {
-            return Ok(Err(late));
-        }
-        written.schema = selection.schema;
-        written.guesses = selection.guesses;
-        written.effects = selection.effects;
-        written.rejections = selection.rejections;
+    let (writers, selection) = match Appends::encode(target, indexes).await {
+        Some(encoded) => encoded,
+        None => (BTreeMap::new(), Selection::new(target, table, early, indexes).await),
+    };
+    if !selection.replaced_columns(target).is_empty() {
+        return Ok(Ok(Outcome::NeedsRewrite(selection.schema, selection.guesses)));
     }
-    written.files = files.finish().await?;
-    Ok(Ok(Outcome::Written(written)))
+    if target.stops && !selection.rejections.is_empty() {
+        return Ok(Err(selection.rejections));
+    }
+    let mut files = Files::new(table, target.base);
+    for (partition, writer) in writers {
+        files.add(partition, writer).await?;
+    }
+    let late = Box::pin(assembly::write(target, table, &selection, &mut files)).await?;
+    if !late.is_empty() {
+        return Ok(Err(late));
+    }
+    let Selection { schema, guesses, effects, rejections, .. } = selection;
+    let written =
+        Written { schema, guesses, files: files.finish().await?, ends: BTreeMap::new(), effects, rejections };
+    Ok(Ok(Outcome::Written(Box::new(written))))
 }
 
 impl Written {
