@@ -10,6 +10,7 @@ use rows::Column;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::commit::set_property;
 use crate::metadata::Metadata;
 use crate::table::Table;
 use crate::{Error, Key};
@@ -203,8 +204,7 @@ impl Table {
             self.storage.write(&path, bytes.into()).await?;
             head.files.push(LogFile { path, entries, time_ms });
         }
-        updates
-            .push(json!({"action": "set-properties", "updates": {&log.property: json!(head).to_string()}}));
+        updates.push(set_property(&log.property, &json!(head).to_string()));
         Ok(merged.iter().filter_map(|it| self.storage.key(&it.path)).collect())
     }
 }

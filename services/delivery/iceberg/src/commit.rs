@@ -8,7 +8,7 @@ use crate::Error;
 use crate::change_log::LogUpdate;
 use crate::guesses::Guesses;
 use crate::manifest::{Content, DataFile, Entry, Manifest, NewSnapshot, Status};
-use crate::metadata::{MAIN, Metadata};
+use crate::metadata::{MAIN, Metadata, TWINS};
 use crate::offsets::{Offsets, checksum};
 use crate::schema::Schema;
 use crate::table::Table;
@@ -61,6 +61,10 @@ impl<'a> Commit<'a> {
 /// The manifests whose entries may share one: whether they hold deletes, and their spec.
 type Kind = (bool, i32);
 
+pub(crate) fn set_property(name: &str, value: &str) -> Json {
+    json!({"action": "set-properties", "updates": {name: value}})
+}
+
 fn unwritable(why: &str) -> Error {
     Error::Refused(format!("cannot write a manifest of the table: {why}"))
 }
@@ -71,7 +75,11 @@ impl Table {
     pub async fn commit(&mut self, base: &Metadata, commit: Commit<'_>) -> Result<bool, Error> {
         let mut updates = Vec::from_iter(commit.guesses.as_ref().and_then(|it| it.update(base)));
         let mut schema = commit.schema.to_json(base.current_schema_id);
-        if commit.schema.columns != base.schema()?.columns {
+        let stored = base.schema()?;
+        if commit.schema.twins != stored.twins {
+            updates.push(set_property(TWINS, &json!(commit.schema.twins).to_string()));
+        }
+        if commit.schema.columns != stored.columns {
             let highest = base.schemas.iter().map(|it| it.id).max();
             schema["schema-id"] = highest.unwrap_or(0).saturating_add(1).into();
             updates.push(
@@ -96,7 +104,7 @@ impl Table {
         };
         if let Some(Offsets { property, next }) = &commit.offsets {
             let text = json!(next).to_string();
-            updates.push(json!({"action": "set-properties", "updates": {property: text}}));
+            updates.push(set_property(property, &text));
             summary.insert(property.clone(), checksum(&text));
         }
         let mut snapshot = json!({

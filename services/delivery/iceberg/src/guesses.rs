@@ -8,6 +8,7 @@ use rows::{Column, Guess};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::commit::set_property;
 use crate::metadata::Metadata;
 
 pub(crate) const PROPERTY: &str = "weir.guesses";
@@ -57,8 +58,7 @@ impl Guesses {
     pub(crate) fn update(&self, base: &Metadata) -> Option<Json> {
         let before = base.guesses();
         let text = self.text(base.last_sequence_number + 1, before.bytes.saturating_add(self.added_bytes));
-        (!self.columns.is_empty() || !before.columns.is_empty())
-            .then(|| json!({"action": "set-properties", "updates": {PROPERTY: text}}))
+        (!self.columns.is_empty() || !before.columns.is_empty()).then(|| set_property(PROPERTY, &text))
     }
 
     /// The lowest sequence number of a file with a column that is in `old` and not in `new`.

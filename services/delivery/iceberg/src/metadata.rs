@@ -19,6 +19,8 @@ pub(crate) const MAIN: &str = "main";
 pub(crate) const CREATED: &str = "weir.created";
 /// The property with the names of the key's columns, in a table without identifier fields.
 const KEY: &str = "weir.key";
+/// The property with `Schema::twins`.
+pub(crate) const TWINS: &str = "weir.twins";
 const DELETES_OLD_METADATA: &str = "write.metadata.delete-after-commit.enabled";
 
 /// A schema stays text, because its tree takes about twenty times the memory.
@@ -216,7 +218,9 @@ impl Metadata {
     pub fn schema(&self) -> Result<Schema, Error> {
         let stored = self.schemas.iter().find(|it| it.id == self.current_schema_id);
         let text = stored.ok_or_else(|| invalid("its current schema is missing"))?.text.get();
-        Schema::parse(&serde_json::from_str(text).map_err(invalid)?, self.last_column_id)
+        let mut schema = Schema::parse(&serde_json::from_str(text).map_err(invalid)?, self.last_column_id)?;
+        schema.twins = self.parse_property(TWINS)?;
+        Ok(schema)
     }
 
     /// Whether Weir has created the table. Release 0.2 set no mark, but its first schema has the offsets.
@@ -287,6 +291,7 @@ impl Metadata {
             && (self.current_schema_id, self.last_column_id)
                 == (other.current_schema_id, other.last_column_id)
             && self.default_spec_id == other.default_spec_id
+            && self.properties.get(TWINS) == other.properties.get(TWINS)
             && self.guesses().columns == other.guesses().columns
     }
 

@@ -23,6 +23,8 @@ pub struct Schema {
     pub key_ids: Vec<i32>,
     /// The highest id that the table has ever used.
     pub last_id: i32,
+    /// See `rows::Columns::twins`. A table property has them.
+    pub twins: Vec<String>,
     /// The fields as the table has them, without types. They keep their comments and unknown attributes.
     fields: BTreeMap<i32, Json>,
 }

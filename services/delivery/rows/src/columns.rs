@@ -29,6 +29,7 @@ pub struct Columns {
     growth: Growth,
     schemas: Vec<Vec<Column>>,
     overflowed: Vec<String>,
+    twins: Vec<String>,
 }
 
 impl Default for Columns {
@@ -41,7 +42,14 @@ impl Columns {
     /// The columns keep their order and ids. A table must remember which of its text columns are `Json`.
     pub fn existing(columns: &[Column], growth: Growth) -> Columns {
         let fields: Vec<_> = columns.iter().map(Draft::fixed).collect();
-        Columns { count: count(&fields), fields, growth, schemas: Vec::new(), overflowed: Vec::new() }
+        Columns {
+            count: count(&fields),
+            fields,
+            growth,
+            schemas: Vec::new(),
+            overflowed: Vec::new(),
+            twins: Vec::new(),
+        }
     }
 
     /// Makes room for a row and the columns of its schema, changes the row as the rules permit, and returns whether the
@@ -55,6 +63,7 @@ impl Columns {
     ) -> Result<bool, RowError> {
         let schema = schema.filter(|schema| !self.schemas.iter().any(|known| known == schema));
         self.overflowed.clear();
+        self.twins.clear();
         let has_reserved = !rules.reserved.is_empty() && row.iter().any(|(name, _)| rules.is_reserved(name));
         if schema.is_none() && !has_reserved && fields_hold(&self.fields, row) {
             return Ok(false);
@@ -63,6 +72,7 @@ impl Columns {
         let rules = Rules { overflow: column.as_deref(), ..*rules };
         let mut change = Change::new(NestedStore, rules, self.growth, self.count);
         self.overflowed = change.fit(&mut self.fields, row, schema.unwrap_or_default(), schema.is_some())?;
+        self.twins = change.twins;
         if let Some(schema) = schema {
             self.schemas.truncate(SCHEMAS_MAX - 1);
             self.schemas.insert(0, schema.to_vec());
@@ -76,6 +86,12 @@ impl Columns {
     /// The fields that the latest `fit` has moved to the overflow column, completely or in part.
     pub fn overflowed(&self) -> &[String] {
         &self.overflowed
+    }
+
+    /// The paths of the new twins in the latest row. A twin has overflowed because another field, whose name differs
+    /// only in case, has its column. The caller stores them for `Rules::twins`, so that a twin keeps one place.
+    pub fn twins(&self) -> &[String] {
+        &self.twins
     }
 
     /// Gives new columns of integers the type double if that holds their values, so that a fraction can follow. Declared

@@ -53,6 +53,7 @@ impl Fitting {
             declared: &self.declared,
             key: &[],
             reserved: &[],
+            twins: &[],
         }
     }
 }
@@ -70,6 +71,8 @@ pub struct Rules<'a> {
     pub key: &'a [String],
     /// The names that the destination keeps for itself. With any, a name `a.b` also conflicts with a nested column `a`.
     pub reserved: &'a [&'a str],
+    /// What `Columns::twins` has reported for earlier rows. These fields take no column of another name.
+    pub twins: &'a [String],
 }
 
 impl<'a> Rules<'a> {

@@ -15,6 +15,9 @@ use crate::{Column, Growth, Overflow, Row, RowError, Rules, Store, Type, Value};
 /// It is null if everything has a column.
 pub type Rest<'a> = Result<Value<'a>, Fault>;
 
+/// The most twins that a table remembers.
+const TWINS_MAX: usize = 100;
+
 /// The changes for one row.
 pub struct Planner<'r, S: Store> {
     pub store: S,
@@ -24,6 +27,10 @@ pub struct Planner<'r, S: Store> {
     pub(crate) count: usize,
     /// Whether the columns may have changed.
     pub is_changed: bool,
+    /// See `Columns::twins`.
+    pub(crate) twins: Vec<String>,
+    /// The names of the columns around the current field, each with a dot.
+    path: String,
     schema: &'r [Column],
     /// The outermost columns that may have changed, by position. An error restores them.
     originals: Vec<(usize, S::Column)>,
@@ -36,7 +43,17 @@ pub(crate) fn reserved() -> Fault {
 impl<'r, S: Store> Planner<'r, S> {
     /// `rules.overflow` must be the exact name of that column, if it exists.
     pub fn new(store: S, rules: Rules<'r>, growth: Growth, count: usize) -> Planner<'r, S> {
-        Planner { store, rules, growth, count, is_changed: false, schema: &[], originals: Vec::new() }
+        Planner {
+            store,
+            rules,
+            growth,
+            count,
+            is_changed: false,
+            twins: Vec::new(),
+            path: String::new(),
+            schema: &[],
+            originals: Vec::new(),
+        }
     }
 
     /// Changes the columns and the row so that they fit, and returns the fields that have gone to the overflow column.
@@ -137,7 +154,7 @@ impl<'r, S: Store> Planner<'r, S> {
         let rules = self.rules;
         let mut next = 0;
         let exact = |name: &str| find_from(columns, &mut next, |it| is_same_name(it.name(), name));
-        let similar = |name: &str| self.store.similar(columns, name, &rules);
+        let similar = |name: &str| self.store.similar(columns, name, &rules).filter(|_| !self.is_twin(name));
         let mut positions = match_fields(row, columns.len(), exact, similar);
         if self.growth == Growth::Ignore {
             let mut has_column = positions.iter().map(Option::is_some);
@@ -162,9 +179,28 @@ impl<'r, S: Store> Planner<'r, S> {
             {
                 *name = column.to_owned().into();
             }
+            if position.is_none() && !rest.is_null() {
+                self.note_twin(columns, name, depth);
+            }
             overflow.push(name.clone(), rest);
         }
         Ok(overflow)
+    }
+
+    fn is_twin(&self, name: &str) -> bool {
+        self.rules.twins.iter().chain(&self.twins).any(|it| it.strip_prefix(&self.path) == Some(name))
+    }
+
+    /// For a field that has found no column. A key column keeps taking each spelling, because the key of a record does.
+    fn note_twin(&mut self, columns: &[S::Column], name: &str, depth: usize) {
+        let Some(column) = self.store.similar(columns, name, &self.rules).map(|at| columns[at].name()) else {
+            return;
+        };
+        let is_key = depth == 0 && self.rules.key.iter().any(|key| key == column);
+        let has_room = self.rules.twins.len() + self.twins.len() < TWINS_MAX;
+        if column != name && !is_key && has_room && !self.is_twin(name) {
+            self.twins.push(format!("{}{name}", self.path));
+        }
     }
 
     fn fit_field<'a>(
@@ -190,7 +226,12 @@ impl<'r, S: Store> Planner<'r, S> {
             Err(fault) => return self.put_aside(None, name, value, fault),
         };
         self.remember(columns, at, depth);
+        let outer_bytes = self.path.len();
+        if value.is_nested() {
+            self.path.extend([columns[at].name(), "."]);
+        }
         let rest = S::place(self, &mut columns[at], value, depth);
+        self.path.truncate(outer_bytes);
         rest.or_else(|fault| self.put_aside(Some(&columns[at]), name, value, fault))
     }
 

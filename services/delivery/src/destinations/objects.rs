@@ -297,7 +297,7 @@ impl Layout {
         &self,
         batch: &Batch,
         end: usize,
-        shared: Option<&[Column]>,
+        shared: Option<&SharedColumns>,
     ) -> Result<Forecast, Interruption> {
         let mut forecast = Forecast::default();
         let mut groups = self.group(batch, end, &mut forecast.rejections).await;
@@ -320,17 +320,11 @@ impl Layout {
         Ok(forecast)
     }
 
-    async fn grow(&self, shared: &mut SharedColumns, batch: &Batch) {
-        if let Format::Parquet(_, fitting) = &self.format {
-            shared.grow(batch, &self.payload, fitting).await;
-        }
-    }
-
     /// An object cannot be taken back, so the rejection must be known before the first write.
     async fn first_rejection(
         &self,
         batch: &Batch,
-        shared: Option<&[Column]>,
+        shared: Option<&SharedColumns>,
     ) -> Result<Option<Rejection>, Interruption> {
         let mut first = None;
         let mut end = batch.records.len();
@@ -393,26 +387,28 @@ impl Objects {
                 }
             }
             self.shared = None;
-            let Some(mut shared) = self.load_columns(batch).await? else { break };
-            let stored = shared.is_stored().then(|| shared.columns.clone());
-            self.layout.grow(&mut shared, batch).await;
-            if stored.as_ref() == Some(&shared.columns) || shared.store(&self.bucket).await? {
+            let Some(mut shared) = self.grown_columns(batch).await? else { break };
+            if shared.store(&self.bucket).await? {
                 self.shared = Some(shared);
             }
         }
         Err(Interruption::LacksColumns.into())
     }
 
-    /// None if each file has columns of its own.
-    async fn load_columns(&mut self, batch: &Batch) -> Result<Option<SharedColumns>, Failure> {
-        let Some(declarations) = &self.declarations else { return Ok(None) };
-        SharedColumns::load(&self.bucket, &self.layout.name, batch, declarations).await.map(Some)
+    /// The stored columns, and those that the batch adds. None if each file has columns of its own.
+    async fn grown_columns(&mut self, batch: &Batch) -> Result<Option<SharedColumns>, Failure> {
+        let Layout { name, format, payload, .. } = &self.layout;
+        let (Some(declarations), Format::Parquet(_, fitting)) = (&self.declarations, format) else {
+            return Ok(None);
+        };
+        let mut shared = SharedColumns::load(&self.bucket, name, batch, declarations).await?;
+        shared.grow(batch, payload, fitting).await;
+        Ok(Some(shared))
     }
 
     async fn write_files(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Interruption> {
         if batch.stops_at_rejection
-            && let Some(rejection) =
-                self.layout.first_rejection(batch, self.shared.as_ref().map(|it| &it.columns[..])).await?
+            && let Some(rejection) = self.layout.first_rejection(batch, self.shared.as_ref()).await?
         {
             let others = self.write_before(batch, batch.record_start(rejection.index)).await?;
             assert!(others.is_empty(), "the same records have had no rejection");
@@ -423,7 +419,7 @@ impl Objects {
 
     async fn write_before(&mut self, batch: &Batch, end: usize) -> Result<Vec<Rejection>, Interruption> {
         let Objects { bucket, layout, shared, progress, last_key, .. } = self;
-        let shared = shared.as_ref().map(|it| &it.columns[..]);
+        let shared = shared.as_ref();
         let bucket = &*bucket;
         let id = batch_id(&batch.plan);
         if progress.batch != (id, end) {
@@ -488,12 +484,8 @@ impl Destination for Objects {
 
     fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
         Box::pin(async {
-            let mut shared = self.load_columns(batch).await?;
-            if let Some(shared) = &mut shared {
-                self.layout.grow(shared, batch).await;
-            }
-            let shared = shared.as_ref().map(|it| &it.columns[..]);
-            Ok(self.layout.forecast(batch, batch.records.len(), shared).await?)
+            let shared = self.grown_columns(batch).await?;
+            Ok(self.layout.forecast(batch, batch.records.len(), shared.as_ref()).await?)
         })
     }
 }

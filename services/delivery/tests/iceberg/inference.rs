@@ -214,3 +214,28 @@ fn a_changed_schema_has_one_result_wherever_batches_end() {
         assert_eq!(outcome.rows, [&format!(r#""1970-01-01T00:00:00Z" 0{overflow}"#), second]);
     }
 }
+
+#[test]
+fn a_field_that_has_occurred_beside_its_twin_never_takes_its_column_again() {
+    let values = [
+        r#"{"id":1,"e":"a","s":{"e":"b"}}"#,
+        r#"{"id":2,"E":"c"}"#,
+        r#"{"id":3,"e":"d","E":"e"}"#,
+        r#"{"id":4,"E":"f","s":{"E":"g"}}"#,
+        r#"{"id":5,"s":{"E":"h","e":"i"}}"#,
+        r#"{"id":6,"S":{"E":"j"}}"#,
+    ];
+    let expected = [
+        r#"1 "a" {"e":"b"} null"#,
+        r#"2 "c" null null"#,
+        r#"3 "d" null {"E":"e"}"#,
+        r#"4 null {"e":"g"} {"E":"f"}"#,
+        r#"5 null {"e":"i"} {"s":{"E":"h"}}"#,
+        r#"6 null {"e":null} {"s":{"E":"j"}}"#,
+    ];
+    for settings in [&[NEW][..], &COPY, &[NEW, ("partition.by", "e")]] {
+        for size in [1, 2, 6] {
+            assert_eq!(deliver(settings, &batch_of(0, 0, &values).records, size).rows, expected, "{size}");
+        }
+    }
+}

@@ -122,6 +122,7 @@ impl<'a> Assembly<'a> {
     }
 
     fn row(&mut self, draft: &Draft) -> Result<Row<'a>, RowError> {
+        self.shape.twins = self.selection.schema.twins[..draft.twins].to_vec();
         let mut row = match draft.base {
             Source::Record(index) => self.row_of_record(index)?,
             Source::Stored(place) => self.stored[&place].clone(),

@@ -24,11 +24,13 @@ pub(super) struct Draft {
     pub(super) kept: Vec<(String, Source)>,
     /// In `Selection::partitions`. None if it depends on values that the record lacks.
     pub(super) partition: Option<usize>,
+    /// How many of `Schema::twins` were known at its record. Later ones must not move its values.
+    pub(super) twins: usize,
 }
 
 impl Draft {
     pub(super) fn new(index: usize, base: Source) -> Draft {
-        Draft { index, base, kept: Vec::new(), partition: None }
+        Draft { index, base, kept: Vec::new(), partition: None, twins: 0 }
     }
 
     pub(super) fn source_of(&self, field: &str) -> Source {

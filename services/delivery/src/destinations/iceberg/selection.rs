@@ -197,7 +197,7 @@ impl<'a> Selector<'a> {
         self.shape.count(&target.batch.records[index]);
         let count = self.numbers.len();
         let partition = partition.map(|it| *self.numbers.entry(it).or_insert(count));
-        Ok(Draft { index, base: Source::Record(index), kept, partition })
+        Ok(Draft { index, base: Source::Record(index), kept, partition, twins: self.shape.twins.len() })
     }
 }
 
@@ -270,7 +270,8 @@ impl Selection {
         shape: Shape<'_>,
         rejections: Vec<Rejection>,
     ) -> Selection {
-        let schema = target.schema.with_columns(shape.columns);
+        let mut schema = target.schema.with_columns(shape.columns);
+        schema.twins = shape.twins;
         Selection { schema, guesses: shape.inference.guesses, rejections, ..Selection::default() }
     }
 

@@ -25,6 +25,8 @@ pub(super) struct Shape<'a> {
     /// New and replaced columns have no id.
     pub(super) columns: Vec<Column>,
     pub(super) inference: Inference,
+    /// See `Columns::twins`. Each row appends its own.
+    pub(super) twins: Vec<String>,
     pub(super) has_changed: bool,
     pub(super) key: Vec<String>,
     reserved: Vec<&'a str>,
@@ -47,6 +49,7 @@ impl<'a> Shape<'a> {
             columns: Vec::new(),
             inference: settings
                 .inference(Guesses::default(), settings.partition_by.sources().map(str::to_owned)),
+            twins: Vec::new(),
             key: Vec::new(),
             reserved: ORIGIN.iter().map(|it| it.0).chain(iceberg::RESERVED).collect(),
             may_overflow: true,
@@ -83,6 +86,7 @@ impl<'a> Shape<'a> {
             drafts,
             columns: schema.columns.clone(),
             inference,
+            twins: schema.twins.clone(),
             key,
             reserved: free.chain(ORIGIN.iter().map(|it| it.0)).collect(),
             may_overflow: base.is_own() || settings.fitting.overflow.as_deref().is_some_and(has_column),
@@ -98,6 +102,7 @@ impl<'a> Shape<'a> {
         self.columns
             .iter()
             .find(|it| self.settings.is_same_name(&it.name, field))
+            .filter(|_| !self.twins.iter().any(|it| it == field))
             .map_or(field, |it| &it.name)
     }
 
@@ -256,7 +261,8 @@ impl<'a> Shape<'a> {
         if self.key == [WHOLE_KEY] {
             match_whole_key(row, &self.columns);
         }
-        let mut rules = Rules { key: &self.key, ..self.settings.fitting.rules(has_schema) };
+        let mut rules =
+            Rules { key: &self.key, twins: &self.twins, ..self.settings.fitting.rules(has_schema) };
         rules.overflow = rules.overflow.filter(|_| self.may_overflow);
         match rules.overflow {
             Some(_) => rules.reserved = &self.reserved,
@@ -265,6 +271,7 @@ impl<'a> Shape<'a> {
         }
         let fitted = self.drafts.fit(row, schema, &rules);
         let may_differ = fitted.map_err(|error| self.explain(error, schema))?;
+        self.twins.extend_from_slice(self.drafts.twins());
         let accepted = check_reserved(row).and_then(|()| accept(row));
         if !may_differ {
             return accepted;

@@ -72,11 +72,13 @@ async fn attempt(
     early: &EarlyDeletes,
     indexes: &[usize],
 ) -> Result<Result<Outcome, Vec<Rejection>>, Failure> {
-    let (writers, selection) = match Appends::encode(target, indexes).await {
+    let (writers, mut selection) = match Appends::encode(target, indexes).await {
         Some(encoded) => encoded,
         None => (BTreeMap::new(), Selection::new(target, table, early, indexes).await),
     };
     if !selection.replaced_columns(target).is_empty() {
+        // The batch finds its twins again after the rewrite.
+        selection.schema.twins.clone_from(&target.schema.twins);
         return Ok(Ok(Outcome::NeedsRewrite(selection.schema, selection.guesses)));
     }
     if target.stops && !selection.rejections.is_empty() {

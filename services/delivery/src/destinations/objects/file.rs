@@ -6,11 +6,12 @@ use std::io;
 use bytes::Bytes;
 use rows::{
     Column, Columns, Compression, Fitting, Growth, ParquetError, ParquetWriter, Projection, Row, RowError,
-    Type,
+    Rules, Type,
 };
 
 use super::Interruption;
 use super::compression::{Codec, Compressor};
+use super::shared_columns::SharedColumns;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Failure, Rejection};
 use crate::destinations::payload::{Payload, documents};
@@ -112,7 +113,7 @@ impl Format {
         batch: &Batch,
         indexes: &[usize],
         bytes_max: usize,
-        shared: Option<&[Column]>,
+        shared: Option<&SharedColumns>,
     ) -> Result<File, Interruption> {
         let mut source = Source { payload, batch, indexes, bytes_max, file: File::default() };
         let bytes = match *self {
@@ -233,20 +234,22 @@ impl Source<'_> {
         &mut self,
         compression: Compression,
         fitting: &Fitting,
-        shared: Option<&[Column]>,
+        shared: Option<&SharedColumns>,
     ) -> Result<Bytes, Interruption> {
-        let mut columns = shared.map_or_else(Columns::default, |it| Columns::existing(it, Growth::Add));
+        let mut columns =
+            shared.map_or_else(Columns::default, |it| Columns::existing(&it.columns, Growth::Add));
         let mut writer = ParquetWriter::new(&columns.to_vec(), compression);
+        let mut twins = shared.map(|it| it.twins.clone()).unwrap_or_default();
         let mut empty = Vec::new();
         while let Some(index) = self.next_index(writer.size_bytes()) {
             share_thread(self.file.records).await;
-            match self.push(&mut columns, &mut writer, index, fitting) {
+            match self.push(&mut columns, &mut twins, &mut writer, index, fitting) {
                 Ok(true) if writer.columns().is_empty() => empty.push(index),
                 Ok(_) => {}
                 Err(RowError(reason)) => self.file.rejections.push(Rejection { index, reason }),
             }
         }
-        if shared.is_some_and(|columns| columns != writer.columns()) {
+        if shared.is_some_and(|it| it.columns != writer.columns() || it.twins != twins) {
             return Err(Interruption::LacksColumns);
         }
         if let Some(name) =
@@ -271,6 +274,7 @@ impl Source<'_> {
     fn push(
         &self,
         columns: &mut Columns,
+        twins: &mut Vec<String>,
         writer: &mut ParquetWriter,
         index: usize,
         fitting: &Fitting,
@@ -279,9 +283,11 @@ impl Source<'_> {
         let mut push_row = |writer: &mut ParquetWriter, record: &Record| -> Result<bool, RowError> {
             let Some((mut row, schema)) = payload.row(batch, record)? else { return Ok(false) };
             rows::keep_forms(&mut row, schema.unwrap_or_default(), writer.columns(), &[]);
-            if columns.fit(&mut row, schema, &payload.rules(fitting, batch.decoder.has_schema(record)))? {
+            let rules = Rules { twins, ..payload.rules(fitting, batch.decoder.has_schema(record)) };
+            if columns.fit(&mut row, schema, &rules)? {
                 writer.grow(columns.to_vec());
             }
+            twins.extend_from_slice(columns.twins());
             writer.push(&row)?;
             batch.overflows.note(index, columns.overflowed());
             rows::drop_row(row);

@@ -3,8 +3,8 @@
 //! **Invariant:** a file is written only after its columns are stored. A stored column keeps its type, unless the user
 //! declares another, so a repeated batch has the same rows and rejections.
 
-use bucket::{Bucket, Condition, StoreError, Version};
-use rows::{Column, Columns, Declarations, Fitting, Growth, RowError, Type};
+use bucket::{Bucket, Condition, Object, StoreError};
+use rows::{Column, Columns, Declarations, Fitting, Growth, RowError, Rules, Type};
 use serde::{Deserialize, Serialize};
 
 use super::store::failure;
@@ -17,6 +17,7 @@ struct Document {
     /// The delivery has files from before this document, in which integers have the type long.
     keeps_integers: bool,
     columns: Vec<StoredColumn>,
+    twins: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,13 +47,16 @@ impl StoredColumn {
     }
 }
 
+#[derive(Default)]
 pub(super) struct SharedColumns {
     /// With their declared types.
     pub(super) columns: Vec<Column>,
-    key: String,
-    /// None if they are not stored yet.
-    version: Option<Version>,
+    /// See `Columns::twins`.
+    pub(super) twins: Vec<String>,
     keeps_integers: bool,
+    key: String,
+    /// As it was loaded.
+    object: Option<Object>,
 }
 
 impl SharedColumns {
@@ -67,28 +71,19 @@ impl SharedColumns {
         let key = format!("_weir-columns-{name}-{:016x}", derived_id(0, batch.plan.topic.as_bytes()) as u64);
         let Some(object) = bucket.get(&key).await.map_err(failure)? else {
             return Ok(SharedColumns {
-                columns: Vec::new(),
                 key,
-                version: None,
                 keeps_integers: batch.plan.number > 0,
+                ..SharedColumns::default()
             });
         };
         let unreadable =
             || Failure::Refused(format!("cannot read the columns in the object {key}; restore or delete it"));
-        let Document { keeps_integers, columns } =
+        let Document { keeps_integers, columns, twins } =
             serde_json::from_slice(&object.bytes).map_err(|_| unreadable())?;
         let columns: Vec<_> =
             columns.iter().map(StoredColumn::to_column).collect::<Option<_>>().ok_or_else(unreadable)?;
-        Ok(SharedColumns {
-            columns: declarations.retype(&columns),
-            key,
-            version: Some(object.version),
-            keeps_integers,
-        })
-    }
-
-    pub(super) fn is_stored(&self) -> bool {
-        self.version.is_some()
+        let columns = declarations.retype(&columns);
+        Ok(SharedColumns { columns, twins, keeps_integers, key, object: Some(object) })
     }
 
     /// Adds the columns that the batch needs.
@@ -99,9 +94,9 @@ impl SharedColumns {
             let mut columns = self.columns.clone();
             for (index, record) in batch.records.iter().enumerate() {
                 share_thread(index).await;
-                if add(&mut drafts, &mut columns, (batch, record), payload, fitting).is_err() {
+                if self.add(&mut drafts, &mut columns, (batch, record), payload, fitting).is_err() {
                     for part in documents(record).iter().flatten() {
-                        let _ = add(&mut drafts, &mut columns, (batch, part), payload, fitting);
+                        let _ = self.add(&mut drafts, &mut columns, (batch, part), payload, fitting);
                     }
                 }
             }
@@ -117,35 +112,41 @@ impl SharedColumns {
     /// False if another task has changed them since they were loaded.
     pub(super) async fn store(&mut self, bucket: &Bucket) -> Result<bool, Failure> {
         let columns = self.columns.iter().map(StoredColumn::of).collect();
-        let text = serde_json::json!(Document { keeps_integers: self.keeps_integers, columns }).to_string();
-        let condition = self.version.take().map_or(Condition::Absent, Condition::Unchanged);
+        let document = Document { keeps_integers: self.keeps_integers, columns, twins: self.twins.clone() };
+        let text = serde_json::json!(document).to_string();
+        let condition = match self.object.take() {
+            Some(object) if object.bytes == text => return Ok(true),
+            Some(object) => Condition::Unchanged(object.version),
+            None => Condition::Absent,
+        };
         match bucket.put(&self.key, text.into(), condition).await {
-            Ok(version) => self.version = Some(version),
-            Err(StoreError::Changed(_)) => {}
-            Err(error) => return Err(failure(error)),
+            Err(StoreError::Changed(_)) => Ok(false),
+            result => result.map(|_| true).map_err(failure),
         }
-        Ok(self.is_stored())
     }
-}
 
-/// `settled` has the columns whose types are final.
-fn add(
-    drafts: &mut Columns,
-    settled: &mut Vec<Column>,
-    (batch, record): (&Batch, &Record),
-    payload: &Payload,
-    fitting: &Fitting,
-) -> Result<(), RowError> {
-    let Some((mut row, schema)) = payload.row(batch, record)? else { return Ok(()) };
-    let has_schema = batch.decoder.has_schema(record);
-    rows::keep_forms(&mut row, schema.unwrap_or_default(), settled, &[]);
-    if drafts.fit(&mut row, schema, &payload.rules(fitting, has_schema))? && has_schema {
-        // The first version of a schema decides, wherever the batch ends.
-        drafts.settle();
-        drafts.review_guesses(|_, _| None);
-        *settled = drafts.to_vec();
+    /// `settled` has the columns whose types are final.
+    fn add(
+        &mut self,
+        drafts: &mut Columns,
+        settled: &mut Vec<Column>,
+        (batch, record): (&Batch, &Record),
+        payload: &Payload,
+        fitting: &Fitting,
+    ) -> Result<(), RowError> {
+        let Some((mut row, schema)) = payload.row(batch, record)? else { return Ok(()) };
+        let has_schema = batch.decoder.has_schema(record);
+        rows::keep_forms(&mut row, schema.unwrap_or_default(), settled, &[]);
+        let rules = Rules { twins: &self.twins, ..payload.rules(fitting, has_schema) };
+        if drafts.fit(&mut row, schema, &rules)? && has_schema {
+            // The first version of a schema decides, wherever the batch ends.
+            drafts.settle();
+            drafts.review_guesses(|_, _| None);
+            *settled = drafts.to_vec();
+        }
+        self.twins.extend_from_slice(drafts.twins());
+        Ok(())
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -198,3 +198,12 @@ async fn without_an_overflow_column_all_documents_of_a_value_become_rows_or_none
     let rows = vec![json!({"id": 1}), json!({"id": 2})];
     assert_eq!(deliver(&PARQUET[..1], &texts, 2, false).await, (rows, vec![1]));
 }
+
+#[tokio::test]
+async fn a_field_that_has_occurred_beside_its_twin_never_takes_its_column_again() {
+    let texts = [r#"{"id":1,"e":1,"E":2}"#, r#"{"id":2,"E":3}"#, r#"{"id":3,"e":4}"#];
+    let records = Vec::from_iter(texts.map(|text| serde_json::from_str::<Value>(text).unwrap()));
+    for length in [1, 3] {
+        assert_eq!(deliver(&PARQUET, &texts, length, false).await, (records.clone(), vec![]));
+    }
+}
