@@ -29,7 +29,7 @@ use crate::fitting;
 use crate::options::{Choice, Options, SettingError, Table, Text, settings};
 pub(crate) use file::HAS_FIXED_COLUMNS;
 use file::{File, Format};
-use shared_columns::SharedColumns;
+use shared_columns::{SharedColumns, table_directory};
 pub use store::credentials;
 pub(crate) use store::{STORE_SETTINGS, create, shared_bucket, test};
 
@@ -82,7 +82,8 @@ pub fn open(
     let format = Format::new(options)?;
     let shares_columns = matches!(format, Format::Parquet(..)) && options.has_new_defaults();
     let payload = Payload::new(format.is_raw(), options)?;
-    let prefix = parse_prefix(&options.get(&PREFIX)?, options)?;
+    let prefix_text = options.get(&PREFIX)?;
+    let prefix = parse_prefix(&prefix_text, options)?;
     context.allowed.check_below(url, &[prefix.fixed_directory()])?;
     let compile = |text: String| {
         Expression::compile_with_time(&text)
@@ -111,6 +112,7 @@ pub fn open(
         entropy: context.host.entropy().clone(),
         layout,
         declarations: shares_columns.then_some(declarations),
+        table_directory: table_directory(&prefix_text),
         shared: None,
         progress: Progress::default(),
         last_key: None,
@@ -190,6 +192,7 @@ struct Objects {
     layout: Layout,
     /// Only if the files share their columns.
     declarations: Option<Declarations>,
+    table_directory: String,
     /// As this task last read or stored them.
     shared: Option<SharedColumns>,
     progress: Progress,
@@ -401,7 +404,8 @@ impl Objects {
         let (Some(declarations), Format::Parquet(_, fitting)) = (&self.declarations, format) else {
             return Ok(None);
         };
-        let mut shared = SharedColumns::load(&self.bucket, name, batch, declarations).await?;
+        let mut shared =
+            SharedColumns::load(&self.bucket, name, &self.table_directory, batch, declarations).await?;
         shared.grow(batch, payload, fitting).await;
         Ok(Some(shared))
     }

@@ -1,4 +1,5 @@
-//! The columns that all Parquet files of a delivery and a topic have in common. An object beside the files stores them.
+//! The columns that all Parquet files of a delivery in one directory have in common, whatever their topics are. An
+//! object beside the files stores them.
 //!
 //! **Invariant:** a file is written only after its columns are stored. A stored column keeps its type, unless the user
 //! declares another, so a repeated batch has the same rows and rejections.
@@ -11,6 +12,24 @@ use super::store::failure;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::Failure;
 use crate::destinations::payload::{Payload, derived_id, documents};
+
+const TOPIC: &str = "!{topic}";
+
+/// The directories of a prefix that name a table. The others depend on the record, and are its partitions.
+pub(super) fn table_directory(prefix: &str) -> String {
+    let mut pieces = prefix.split("!{");
+    let mut glob = pieces.next().unwrap_or_default().to_owned();
+    for (expression, after) in pieces.filter_map(|piece| piece.split_once('}')) {
+        let other = if expression.contains('/') { "*/*" } else { "*" };
+        glob.extend([if expression == "topic" { TOPIC } else { other }, after]);
+    }
+    let names = super::directory_of(&glob).split_inclusive('/');
+    names
+        .filter(|name| name.contains(TOPIC) || !name.contains('*'))
+        .collect::<String>()
+        .trim_matches('/')
+        .to_owned()
+}
 
 #[derive(Serialize, Deserialize)]
 struct Document {
@@ -60,15 +79,17 @@ pub(super) struct SharedColumns {
 }
 
 impl SharedColumns {
-    /// `name` is that of the delivery in its keys.
+    /// `name` is that of the delivery in its keys. `directory` is from `table_directory`.
     pub(super) async fn load(
         bucket: &Bucket,
         name: &str,
+        directory: &str,
         batch: &Batch,
         declarations: &Declarations,
     ) -> Result<SharedColumns, Failure> {
+        let directory = directory.replace(TOPIC, &batch.plan.topic);
         // Readers skip names that start with an underscore.
-        let key = format!("_weir-columns-{name}-{:016x}", derived_id(0, batch.plan.topic.as_bytes()) as u64);
+        let key = format!("_weir-columns-{name}-{:016x}", derived_id(0, directory.as_bytes()) as u64);
         let Some(object) = bucket.get(&key).await.map_err(failure)? else {
             return Ok(SharedColumns {
                 key,
