@@ -3,10 +3,10 @@
 mod buffer;
 mod footer;
 mod levels;
+mod pages;
 mod reader;
 mod slots;
 mod statistics;
-mod strings;
 mod types;
 mod writer;
 

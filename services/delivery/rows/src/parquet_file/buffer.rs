@@ -16,8 +16,8 @@ use parquet::file::writer::SerializedRowGroupWriter;
 use parquet::schema::types::{ColumnDescPtr, TypePtr};
 
 use super::levels::Levels;
+use super::pages::Strings;
 use super::slots::Slots;
-use super::strings::Strings;
 use super::{SAMPLE_VALUES, is_worth_a_dictionary, types};
 use crate::column::{find_from, is_same_name};
 use crate::fault::Fault;
