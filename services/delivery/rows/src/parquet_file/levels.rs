@@ -1,9 +1,5 @@
 //! The definition and repetition levels with which Parquet stores nulls and nesting.
 
-use parquet::column::writer::ColumnWriterImpl;
-use parquet::data_type::DataType;
-use parquet::errors::Result as Written;
-
 use super::slots::Slots;
 
 /// Parquet's levels down to one column. The positions whose definition level is `defined` have a value.
@@ -56,33 +52,5 @@ impl Levels {
 
     pub(super) fn rows(&self) -> usize {
         self.definitions.len() - self.repetitions.iter().filter(|level| **level > 0).count()
-    }
-
-    /// Writes in small batches, because the library needs 32 bytes for each UUID or decimal. A batch ends with a row.
-    pub(super) fn write<T: DataType>(
-        &self,
-        values: impl IntoIterator<Item = T::T>,
-        out: &mut ColumnWriterImpl<'_, T>,
-    ) -> Written<()> {
-        let (mut values, mut batch, mut start) = (values.into_iter(), Vec::new(), 0);
-        while start < self.definitions.len() {
-            let mut end = self.definitions.len().min(start + 1024);
-            while !self.starts_row(end) {
-                end += 1;
-            }
-            let definitions = &self.definitions[start..end];
-            batch.clear();
-            // A sum without a check for overflow uses vector instructions.
-            let count =
-                definitions.iter().fold(0_u32, |sum, it| sum.wrapping_add((*it == self.defined).into()));
-            batch.extend(values.by_ref().take(count as usize));
-            out.write_batch(
-                &batch,
-                (self.defined > 0).then_some(definitions),
-                self.repetitions.get(start..end),
-            )?;
-            start = end;
-        }
-        Ok(())
     }
 }

@@ -1,17 +1,19 @@
-//! Encodes the pages of a column of strings or bytes.
+//! Encodes the pages of a column.
 //!
-//! The library's writer needs a reference-counted object for each value, which takes most of its time. It still writes
-//! the headers of the pages and shortens the bounds.
+//! The library's writer takes longer: it handles each level by itself, and needs a reference-counted object for each
+//! string. It still writes the headers of the pages and shortens the bounds.
 
+use std::cmp::{Ordering, max_by, min_by};
+use std::hash::Hash;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
-use parquet::basic::{Compression as Codec, Encoding};
+use parquet::basic::{Compression as Codec, ConvertedType, Encoding, Type as Physical};
 use parquet::column::page::{CompressedPage, Page, PageWriter};
 use parquet::column::writer::{ColumnCloseResult, ColumnWriterImpl};
-use parquet::data_type::{ByteArray, ByteArrayType};
+use parquet::data_type::{ByteArray, ByteArrayType, FixedLenByteArray};
 use parquet::errors::Result as Written;
 use parquet::file::metadata::{ColumnChunkMetaData, PageEncodingStats};
 use parquet::file::properties::WriterPropertiesPtr;
@@ -20,19 +22,25 @@ use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 
 use super::levels::Levels;
-use super::{DICTIONARY_BYTES_MAX, SAMPLE_VALUES, is_worth_a_dictionary};
 
+/// A column gives up its dictionary when that has this size.
+const DICTIONARY_BYTES_MAX: usize = 512 << 10;
+/// The first values of a row group decide whether a column gets a dictionary.
+const SAMPLE_VALUES: usize = 2048;
 /// A page ends with the row that reaches one of these sizes.
 const PAGE_BYTES: usize = 1 << 20;
 const PAGE_LEVELS: usize = 20_000;
 /// The most numbers of a bit-packed run whose header has one byte.
 const RUN_LENGTH: usize = 63 * 8;
 
-/// Values that follow each other in one buffer.
+/// Values that follow each other in one buffer, in Parquet's plain encoding. However, a boolean takes a byte, and a
+/// string has no length in front.
 #[derive(Clone, Copy)]
-pub(super) struct Strings<'a> {
+pub(super) struct Values<'a> {
     pub(super) bytes: &'a [u8],
+    /// Only if `width` is 0.
     pub(super) ends: &'a [u32],
+    pub(super) width: usize,
 }
 
 struct Dictionary<'a> {
@@ -41,50 +49,126 @@ struct Dictionary<'a> {
     indexes: Vec<u32>,
 }
 
-impl<'a> Strings<'a> {
-    fn start(self, index: usize) -> usize {
-        index.checked_sub(1).map_or(0, |before| self.ends[before] as usize)
-    }
-
-    fn values(self, range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
-        range.map(move |index| &self.bytes[self.start(index)..self.ends[index] as usize])
-    }
-
+impl<'a> Dictionary<'a> {
     /// None if the first values rarely repeat, or if it would be too large.
-    fn dictionary(self) -> Option<Dictionary<'a>> {
-        let count = self.ends.len();
+    fn of<T: AsRef<[u8]> + Eq + Hash + ?Sized + 'a>(
+        values: impl ExactSizeIterator<Item = &'a T>,
+    ) -> Option<Dictionary<'a>> {
+        let count = values.len();
         let (mut entries, mut indexes, mut size_bytes) = (Vec::new(), Vec::with_capacity(count), 0);
         let mut known = Index::default();
-        for value in self.values(0..count) {
+        for value in values {
             indexes.push(*known.entry(value).or_insert_with(|| {
-                size_bytes += size_of::<u32>() + value.len();
-                entries.push(value);
+                size_bytes += size_of::<u32>() + value.as_ref().len();
+                entries.push(value.as_ref());
                 entries.len() as u32 - 1
             }));
             let is_sampled = indexes.len() == count.min(SAMPLE_VALUES);
             if size_bytes > DICTIONARY_BYTES_MAX
-                || (is_sampled && !is_worth_a_dictionary(entries.len(), indexes.len()))
+                || (is_sampled && (indexes.len() - entries.len()) * 16 <= indexes.len())
             {
                 return None;
             }
         }
         (count > 0).then_some(Dictionary { entries, indexes })
     }
+}
+
+impl<'a> Values<'a> {
+    fn len(self) -> usize {
+        self.bytes.len().checked_div(self.width).unwrap_or(self.ends.len())
+    }
+
+    pub(super) fn start(self, index: usize) -> usize {
+        if self.width > 0 || index == 0 { index * self.width } else { self.ends[index - 1] as usize }
+    }
+
+    pub(super) fn get(self, index: usize) -> &'a [u8] {
+        &self.bytes[self.start(index)..self.start(index + 1)]
+    }
+
+    fn iter(self, range: Range<usize>) -> impl ExactSizeIterator<Item = &'a [u8]> {
+        range.map(move |index| self.get(index))
+    }
+
+    fn numbers<const N: usize, T>(self, read: impl Fn([u8; N]) -> T) -> impl Iterator<Item = T> {
+        self.bytes.as_chunks().0.iter().copied().map(read)
+    }
+
+    /// Arrays are compared faster than slices. Booleans cannot have a dictionary.
+    fn dictionary(self) -> Option<Dictionary<'a>> {
+        match self.width {
+            1 => None,
+            4 => Dictionary::of(self.bytes.as_chunks::<4>().0.iter()),
+            8 => Dictionary::of(self.bytes.as_chunks::<8>().0.iter()),
+            _ => Dictionary::of(self.iter(0..self.len())),
+        }
+    }
 
     /// The levels and the values of each page.
     fn pages(self, levels: &Levels) -> Vec<(Range<usize>, Range<usize>)> {
-        let (mut pages, mut first_level, mut first_value, mut value) = (Vec::new(), 0, 0, 0);
-        for (at, level) in levels.definitions.iter().enumerate() {
-            let is_full =
-                at - first_level >= PAGE_LEVELS || self.start(value) >= self.start(first_value) + PAGE_BYTES;
-            if is_full && levels.starts_row(at) {
-                pages.push((first_level..at, first_value..value));
-                (first_level, first_value) = (at, value);
+        let (mut pages, mut level, mut value) = (Vec::new(), 0, 0);
+        let Levels { definitions, defined, .. } = levels;
+        while level < definitions.len() {
+            let (first_level, first_value, bytes_end) = (level, value, self.start(value) + PAGE_BYTES);
+            // Only strings can fill a page before its levels do.
+            let fitting = self.ends.partition_point(|end| (*end as usize) < bytes_end);
+            let value_end = if fitting < self.ends.len() { fitting + 1 } else { usize::MAX };
+            level = definitions.len().min(level + PAGE_LEVELS.min(value_end - value));
+            value += definitions[first_level..level].iter().filter(|it| *it == defined).count();
+            while level < definitions.len()
+                && !((level - first_level >= PAGE_LEVELS || value >= value_end) && levels.starts_row(level))
+            {
+                value += usize::from(definitions[level] == *defined);
+                level += 1;
             }
-            value += usize::from(*level == levels.defined);
+            pages.push((first_level..level, first_value..value));
         }
-        pages.push((first_level..levels.definitions.len(), first_value..value));
         pages
+    }
+
+    fn write_plain(self, range: Range<usize>, page: &mut Vec<u8>) {
+        let bytes = &self.bytes[self.start(range.start)..self.start(range.end)];
+        match self.width {
+            0 => write_with_lengths(self.iter(range), page),
+            1 => {
+                page.extend(bytes.chunks(8).map(|flags| flags.iter().rfold(0, |bits, flag| bits << 1 | flag)))
+            }
+            _ => page.extend_from_slice(bytes),
+        }
+    }
+
+    fn statistics(
+        self,
+        dictionary: Option<Dictionary<'a>>,
+        nulls: u64,
+        column: &ColumnDescPtr,
+        properties: &WriterPropertiesPtr,
+    ) -> Written<Statistics> {
+        let summary = Summary { nulls, is_signed: column.sort_order().is_signed() };
+        Ok(match column.physical_type() {
+            Physical::BOOLEAN => summary.of(bounds(self.numbers(|[flag]| flag == 1), Ord::cmp)).into(),
+            Physical::INT32 => summary.of(bounds(self.numbers(i32::from_le_bytes), Ord::cmp)).into(),
+            Physical::INT64 => summary.of(bounds(self.numbers(i64::from_le_bytes), Ord::cmp)).into(),
+            Physical::FLOAT => {
+                summary.of_floats(self.numbers(f32::from_le_bytes), f32::is_nan, f32::total_cmp).into()
+            }
+            Physical::DOUBLE => {
+                summary.of_floats(self.numbers(f64::from_le_bytes), f64::is_nan, f64::total_cmp).into()
+            }
+            Physical::BYTE_ARRAY => {
+                let whole = match dictionary {
+                    Some(dictionary) => bounds(dictionary.entries.into_iter(), Ord::cmp),
+                    None => bounds(self.iter(0..self.len()), Ord::cmp),
+                };
+                summary.of_strings(whole, column, properties)?.into()
+            }
+            _ => {
+                let sign = if column.converted_type() == ConvertedType::DECIMAL { 0x80 } else { 0 };
+                let found = bounds(self.iter(0..self.len()).map(|it| (it[0] ^ sign, it)), Ord::cmp);
+                summary.of(found.map(|both| both.map(|it| FixedLenByteArray::from(it.1.to_vec())))).into()
+            }
+        })
     }
 
     /// The chunk of a row group, and its description.
@@ -97,7 +181,10 @@ impl<'a> Strings<'a> {
         let (dictionary, mut chunk) = (self.dictionary(), Chunk::new(properties.compression(column.path())));
         let mut page = Vec::new();
         if let Some(Dictionary { entries, .. }) = &dictionary {
-            write_plain(entries.iter().copied(), &mut page);
+            match self.width {
+                0 => write_with_lengths(entries.iter().copied(), &mut page),
+                _ => page = entries.concat(),
+            }
             let num_values = entries.len() as u32;
             chunk.add(&mut page, |buf| Page::DictionaryPage {
                 buf,
@@ -116,7 +203,7 @@ impl<'a> Strings<'a> {
                 write_runs(&indexes[values], width, &mut page);
                 Encoding::RLE_DICTIONARY
             } else {
-                write_plain(self.values(values), &mut page);
+                self.write_plain(values, &mut page);
                 Encoding::PLAIN
             };
             chunk.add(&mut page, |buf| Page::DataPage {
@@ -128,48 +215,73 @@ impl<'a> Strings<'a> {
                 statistics: None,
             })?;
         }
-        let bounds = match dictionary {
-            Some(dictionary) => bounds(dictionary.entries.into_iter()),
-            None => bounds(self.values(0..self.ends.len())),
-        };
-        let nulls = (levels.definitions.len() - self.ends.len()) as u64;
-        let statistics = statistics(bounds, nulls, &column, properties)?;
+        let nulls = (levels.definitions.len() - self.len()) as u64;
+        let statistics = self.statistics(dictionary, nulls, &column, properties)?;
         chunk.close(levels, column, statistics)
     }
 }
 
 #[allow(clippy::disallowed_types)] // Its order is never used.
-type Index<'a> = std::collections::HashMap<&'a [u8], u32, ahash::RandomState>;
+type Index<K> = std::collections::HashMap<K, u32, ahash::RandomState>;
 
-fn bounds<'a>(values: impl Iterator<Item = &'a [u8]>) -> Option<[&'a [u8]; 2]> {
-    values.map(|value| [value; 2]).reduce(|[lower, upper], [value, _]| [lower.min(value), upper.max(value)])
+fn bounds<T: Copy>(values: impl Iterator<Item = T>, order: impl Fn(&T, &T) -> Ordering) -> Option<[T; 2]> {
+    let widen = |[lower, upper]: [T; 2], [value, _]: [T; 2]| {
+        [min_by(lower, value, &order), max_by(upper, value, &order)]
+    };
+    values.map(|value| [value; 2]).reduce(widen)
 }
 
-/// The library shortens the bounds when it closes a column, which need not have any values.
-fn statistics(
-    bounds: Option<[&[u8]; 2]>,
+/// What the statistics of a chunk have in addition to its bounds.
+struct Summary {
     nulls: u64,
-    column: &ColumnDescPtr,
-    properties: &WriterPropertiesPtr,
-) -> Written<Statistics> {
-    let Some([lower, upper]) = bounds.map(|both| both.map(ByteArray::from)) else {
-        return Ok(Statistics::byte_array(None, None, None, Some(nulls), false));
-    };
-    let mut sink = TrackedWrite::new(Vec::new());
-    let pages = Box::new(SerializedPageWriter::new(&mut sink));
-    let mut writer =
-        ColumnWriterImpl::<ByteArrayType>::new(Arc::clone(column), Arc::clone(properties), pages);
-    writer.write_batch_with_statistics(&[], None, None, Some(&lower), Some(&upper), None)?;
-    let metadata = writer.close()?.metadata;
-    let Some(Statistics::ByteArray(short)) = metadata.statistics() else {
-        unreachable!("statistics are enabled")
-    };
-    let all =
-        ValueStatistics::new(short.min_opt().cloned(), short.max_opt().cloned(), None, Some(nulls), false);
-    Ok(all.with_min_is_exact(short.min_is_exact()).with_max_is_exact(short.max_is_exact()).into())
+    /// Older readers then find the bounds in their own fields too.
+    is_signed: bool,
 }
 
-fn write_plain<'a>(values: impl Iterator<Item = &'a [u8]>, page: &mut Vec<u8>) {
+impl Summary {
+    fn of<T>(&self, bounds: Option<[T; 2]>) -> ValueStatistics<T> {
+        let [lower, upper] = bounds.map_or([None, None], |both| both.map(Some));
+        ValueStatistics::new(lower, upper, None, Some(self.nulls), false)
+            .with_backwards_compatible_min_max(self.is_signed)
+    }
+
+    fn of_floats<T: Copy>(
+        &self,
+        values: impl Iterator<Item = T>,
+        is_nan: impl Fn(T) -> bool,
+        order: impl Fn(&T, &T) -> Ordering,
+    ) -> ValueStatistics<T> {
+        let mut nans = 0;
+        let numbers = values.inspect(|it| nans += u64::from(is_nan(*it))).filter(|it| !is_nan(*it));
+        self.of(bounds(numbers, order)).with_nan_count(Some(nans))
+    }
+
+    /// The library shortens the bounds when it closes a column, which need not have any values.
+    fn of_strings(
+        &self,
+        bounds: Option<[&[u8]; 2]>,
+        column: &ColumnDescPtr,
+        properties: &WriterPropertiesPtr,
+    ) -> Written<ValueStatistics<ByteArray>> {
+        let Some([lower, upper]) = bounds.map(|both| both.map(ByteArray::from)) else {
+            return Ok(self.of(None));
+        };
+        let mut sink = TrackedWrite::new(Vec::new());
+        let pages = Box::new(SerializedPageWriter::new(&mut sink));
+        let mut writer =
+            ColumnWriterImpl::<ByteArrayType>::new(Arc::clone(column), Arc::clone(properties), pages);
+        writer.write_batch_with_statistics(&[], None, None, Some(&lower), Some(&upper), None)?;
+        let metadata = writer.close()?.metadata;
+        let Some(Statistics::ByteArray(short)) = metadata.statistics() else {
+            unreachable!("statistics are enabled")
+        };
+        let all = self
+            .of(short.min_opt().zip(short.max_opt()).map(|(lower, upper)| [lower.clone(), upper.clone()]));
+        Ok(all.with_min_is_exact(short.min_is_exact()).with_max_is_exact(short.max_is_exact()))
+    }
+}
+
+fn write_with_lengths<'a>(values: impl Iterator<Item = &'a [u8]>, page: &mut Vec<u8>) {
     for value in values {
         page.extend((value.len() as u32).to_le_bytes());
         page.extend_from_slice(value);
@@ -184,7 +296,7 @@ fn write_levels(levels: &[i16], range: Range<usize>, largest: i16, page: &mut Ve
     if largest > 0 {
         let mut runs = Vec::new();
         write_runs(&levels[range], bits_of(largest as u32), &mut runs);
-        write_plain([&runs[..]].into_iter(), page);
+        write_with_lengths([&runs[..]].into_iter(), page);
     }
 }
 

@@ -21,23 +21,23 @@ pub struct Statistics {
     pub upper: Option<Vec<u8>>,
 }
 
-/// `nans` has the count of each column of each row group.
-pub(super) fn collect(groups: &[RowGroupMetaData], nans: &[u64]) -> BTreeMap<i32, Statistics> {
-    let mut chunks: BTreeMap<i32, Vec<(&ColumnChunkMetaData, u64)>> = BTreeMap::new();
-    for (chunk, nans) in groups.iter().flat_map(RowGroupMetaData::columns).zip(nans) {
+pub(super) fn collect(groups: &[RowGroupMetaData]) -> BTreeMap<i32, Statistics> {
+    let mut chunks: BTreeMap<i32, Vec<&ColumnChunkMetaData>> = BTreeMap::new();
+    for chunk in groups.iter().flat_map(RowGroupMetaData::columns) {
         let info = chunk.column_descr().get_basic_info();
         if info.has_id() {
-            chunks.entry(info.id()).or_default().push((chunk, *nans));
+            chunks.entry(info.id()).or_default().push(chunk);
         }
     }
     chunks.into_iter().map(|(id, chunks)| (id, combine(&chunks))).collect()
 }
 
-fn combine(chunks: &[(&ColumnChunkMetaData, u64)]) -> Statistics {
+fn combine(chunks: &[&ColumnChunkMetaData]) -> Statistics {
     let mut total = Statistics::default();
     // None if a chunk with values has no bounds.
     let mut all_bounds = Some(Vec::new());
-    for (chunk, nans) in chunks {
+    for chunk in chunks {
+        let nans = chunk.statistics().and_then(Chunk::nan_count_opt).unwrap_or(0);
         let (values, nulls) = (chunk.num_values() as u64, chunk.statistics().and_then(Chunk::null_count_opt));
         total.values += values;
         total.nulls += nulls.unwrap_or(0);
@@ -68,8 +68,8 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<[Bound; 2]> {
         let rank = match statistics {
             Chunk::Int32(_) => i32::from_le_bytes(bytes.try_into().ok()?).into(),
             Chunk::Int64(_) => i64::from_le_bytes(bytes.try_into().ok()?).into(),
-            Chunk::Float(_) => rank_of_float(f32::from_le_bytes(bytes.try_into().ok()?).into())?,
-            Chunk::Double(_) => rank_of_float(f64::from_le_bytes(bytes.try_into().ok()?))?,
+            Chunk::Float(_) => rank_of_float(f32::from_le_bytes(bytes.try_into().ok()?).into()),
+            Chunk::Double(_) => rank_of_float(f64::from_le_bytes(bytes.try_into().ok()?)),
             _ if is_decimal => from_big_endian(bytes)?,
             _ => 0,
         };
@@ -87,7 +87,7 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<[Bound; 2]> {
 }
 
 /// Negative zero sorts before zero.
-fn rank_of_float(value: f64) -> Option<i128> {
+fn rank_of_float(value: f64) -> i128 {
     let size = i128::from(value.abs().to_bits());
-    (!value.is_nan()).then_some(if value.is_sign_negative() { -size - 1 } else { size })
+    if value.is_sign_negative() { -size - 1 } else { size }
 }

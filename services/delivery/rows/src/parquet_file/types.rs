@@ -24,26 +24,35 @@ pub(super) fn physical(kind: &Type) -> Physical {
     }
 }
 
+/// The bytes that a value takes in a buffer. It is 0 if that varies, and for nested types.
+pub(super) fn width(kind: &Type) -> usize {
+    match (physical(kind), kind) {
+        (Physical::BOOLEAN, _) => 1,
+        (Physical::INT32 | Physical::FLOAT, _) => 4,
+        (Physical::INT64 | Physical::DOUBLE, _) => 8,
+        (_, Type::Decimal { precision, .. }) => decimal_bytes(*precision),
+        (_, Type::Uuid) => 16,
+        _ => 0,
+    }
+}
+
 /// The fewest bytes that hold every decimal of this precision.
-pub(super) fn decimal_bytes(precision: u8) -> usize {
+fn decimal_bytes(precision: u8) -> usize {
     let largest = 10_u128.saturating_pow(precision.into()) - 1;
     (largest.checked_ilog2().unwrap_or(0) as usize + 2).div_ceil(8).min(16)
 }
 
 pub(super) fn primitive(column: &Column, repetition: Repetition) -> Result<TypePtr> {
     let mut builder = Node::primitive_type_builder(&column.name, physical(&column.kind));
+    if physical(&column.kind) == Physical::FIXED_LEN_BYTE_ARRAY {
+        builder = builder.with_length(width(&column.kind) as i32);
+    }
     let logical = match column.kind {
         Type::Decimal { precision, scale } => {
             builder = builder.with_precision(precision.into()).with_scale(scale.into());
-            if precision > 18 {
-                builder = builder.with_length(decimal_bytes(precision) as i32);
-            }
             Some(LogicalType::decimal(scale.into(), precision.into()))
         }
-        Type::Uuid => {
-            builder = builder.with_length(16);
-            Some(LogicalType::Uuid)
-        }
+        Type::Uuid => Some(LogicalType::Uuid),
         Type::Date => Some(LogicalType::Date),
         Type::Time => Some(LogicalType::time(false, TimeUnit::MICROS)),
         Type::Timestamp { has_zone } => Some(LogicalType::timestamp(has_zone, TimeUnit::MICROS)),
@@ -144,6 +153,18 @@ pub(super) fn from_integer(kind: &Type, number: i128, unit_nanos: i128) -> Optio
         Type::Timestamp { has_zone } => Value::Timestamp { micros: micros()?, has_zone },
         _ => Value::Long(number.try_into().ok()?),
     })
+}
+
+/// Reads a value of a buffer.
+pub(super) fn from_plain<'a>(kind: &Type, bytes: &'a [u8]) -> Option<Value<'a>> {
+    match physical(kind) {
+        Physical::BOOLEAN => Some(Value::Boolean(bytes == [1])),
+        Physical::INT32 => from_integer(kind, i32::from_le_bytes(*bytes.first_chunk()?).into(), 1000),
+        Physical::INT64 => from_integer(kind, i64::from_le_bytes(*bytes.first_chunk()?).into(), 1000),
+        Physical::FLOAT => Some(Value::Float(f32::from_le_bytes(*bytes.first_chunk()?))),
+        Physical::DOUBLE => Some(Value::Double(f64::from_le_bytes(*bytes.first_chunk()?))),
+        _ => from_bytes(kind, bytes),
+    }
 }
 
 pub(super) fn from_bytes<'a>(kind: &Type, bytes: &'a [u8]) -> Option<Value<'a>> {

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use parquet::basic::{Compression as Codec, GzipLevel, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{SchemaDescriptor, Type as Node};
+use parquet::schema::types::Type as Node;
 
-use super::buffer::{self, Buffer, Group};
+use super::buffer::{self, Buffer};
 use super::levels::Levels;
-use super::{DICTIONARY_BYTES_MAX, ParquetError, ParquetReader, Statistics, statistics};
+use super::pages::Values;
+use super::{ParquetError, ParquetReader, Statistics, statistics};
 use crate::{Column, Row, RowError, Type};
 
 const GROUP_BYTES_MAX: usize = 8 << 20;
@@ -49,7 +50,6 @@ pub struct ParquetWriter {
     buffered_bytes: usize,
     /// The row groups that have the current columns.
     file: Option<SerializedFileWriter<Vec<u8>>>,
-    nans: Vec<u64>,
     /// The row groups that were written before the columns changed. `finish` converts them, each once.
     earlier: Vec<ParquetFile>,
     failure: Option<ParquetError>,
@@ -67,7 +67,6 @@ impl ParquetWriter {
             buffered_rows: 0,
             buffered_bytes: 0,
             file: None,
-            nans: Vec::new(),
             earlier: Vec::new(),
             failure: None,
         }
@@ -171,23 +170,16 @@ impl ParquetWriter {
         let fields = self.buffers.iter().map(Buffer::schema).collect::<Result<_, _>>()?;
         let schema = Arc::new(Node::group_type_builder("table").with_fields(fields).build()?);
         let has_paths = self.columns.iter().any(|column| column.id == Some(FILE_PATH_ID));
-        let mut properties = WriterProperties::builder()
+        let properties = WriterProperties::builder()
             .set_compression(match self.compression {
                 Compression::None => Codec::UNCOMPRESSED,
                 Compression::Gzip => Codec::GZIP(GzipLevel::try_new(3)?),
                 Compression::Snappy => Codec::SNAPPY,
                 Compression::Zstd => Codec::ZSTD(ZstdLevel::try_new(1)?),
             })
-            .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)
             .set_statistics_truncate_length((!has_paths).then_some(BOUND_BYTES_MAX));
-        // A dictionary of unique values costs time and space. The first row group decides for the file.
-        let mut repeats = Vec::new();
-        self.buffers.iter().for_each(|buffer| buffer.find_repeating(&mut repeats));
-        for (column, repeats) in SchemaDescriptor::new(Arc::clone(&schema)).columns().iter().zip(repeats) {
-            properties = properties.set_column_dictionary_enabled(column.path().clone(), repeats);
-        }
         Ok(SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties.build()))?)
     }
 
@@ -198,13 +190,13 @@ impl ParquetWriter {
         }
         let (mut file, levels) = (self.take_file()?, Levels::of_rows(take(&mut self.buffered_rows)));
         let (columns, properties) = (file.schema_descr().columns().to_vec(), Arc::clone(file.properties()));
-        let mut group = Group {
-            writer: file.next_row_group()?,
-            columns: columns.into_iter(),
-            properties,
-            nans: &mut self.nans,
+        let (mut group, mut columns) = (file.next_row_group()?, columns.into_iter());
+        let mut append = |values: Values<'_>, levels: &Levels| {
+            let column = columns.next().expect("the schema has the columns of the buffers");
+            let (chunk, closed) = values.encode(levels, column, &properties)?;
+            group.append_column(&chunk, closed)
         };
-        self.buffers.iter_mut().try_for_each(|buffer| buffer.write(&levels, &mut group))?;
+        self.buffers.iter_mut().try_for_each(|buffer| buffer.write(&levels, &mut append))?;
         group.close()?;
         (self.file, self.buffered_bytes) = (Some(file), 0);
         Ok(())
@@ -216,7 +208,7 @@ impl ParquetWriter {
         Ok(ParquetFile {
             rows: groups.iter().map(|group| group.num_rows() as u64).sum(),
             columns: self.columns.clone(),
-            statistics: statistics::collect(groups, &take(&mut self.nans)),
+            statistics: statistics::collect(groups),
             bytes: file.into_inner()?.into(),
         })
     }

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use super::{Growing, any_value, config, described, every_type, row};
 use crate::number::compare_texts;
 use crate::{
-    Column, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Type, Value, assign_ids,
-    field,
+    Column, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Row, Type, Value,
+    assign_ids, field,
 };
 
 fn lines(reader: ParquetReader) -> Vec<String> {
@@ -177,6 +177,53 @@ fn strings_cross_pages_and_the_limits_of_dictionaries() {
     assert_eq!(rare.statistics().unwrap().null_count_opt(), Some(21_001));
     let bounds = runs.statistics().map(|it| [it.min_bytes_opt().unwrap(), it.max_bytes_opt().unwrap()]);
     assert_eq!(bounds, Some(["0", "99"].map(str::as_bytes)));
+}
+
+/// Each type of a fixed width over several pages, with nulls. The values of the first column of a pair repeat.
+pub(super) fn file_of_many_numbers(compression: Compression) -> (ParquetFile, Vec<Row<'static>>) {
+    let decimal = |precision| Type::Decimal { precision, scale: 0 };
+    let kinds = [
+        Type::Boolean,
+        Type::Int,
+        Type::Long,
+        Type::Float,
+        Type::Double,
+        decimal(9),
+        decimal(18),
+        decimal(30),
+        Type::Uuid,
+    ];
+    let pairs = kinds.iter().flat_map(|kind| [kind; 2]).enumerate();
+    let mut columns = Vec::from_iter(pairs.map(|(at, kind)| Column::new(format!("c{at}"), kind.clone())));
+    assign_ids(&mut columns, &mut 0);
+    let field = |at: i64, position: usize| {
+        let Column { name, kind, .. } = &columns[position];
+        let number = if position.is_multiple_of(2) { at % 300 } else { at } - 100;
+        let value = match kind {
+            _ if at % 11 == 5 => Value::Null,
+            Type::Boolean => Value::Boolean(number % 3 == 0),
+            Type::Uuid => Value::Uuid(i128::from(number).to_be_bytes()),
+            _ => Value::Long(number).fit(kind, name).unwrap().into_owned(),
+        };
+        (name.clone().into(), value)
+    };
+    let rows: Vec<Row> = (0..21_003).map(|at| (0..columns.len()).map(|it| field(at, it)).collect()).collect();
+    let mut writer = ParquetWriter::new(&columns, compression);
+    rows.iter().for_each(|row| writer.push(row).unwrap());
+    (writer.finish().unwrap(), rows)
+}
+
+#[test]
+fn numbers_cross_pages_with_and_without_a_dictionary() {
+    let (file, rows) = file_of_many_numbers(Compression::None);
+    assert!(ParquetReader::all(file.bytes).unwrap().map(Result::unwrap).eq(rows));
+    let bounds =
+        |id| [&file.statistics[&id].lower, &file.statistics[&id].upper].map(|it| it.clone().unwrap());
+    assert_eq!(bounds(4), [-100, 20_902].map(i32::to_le_bytes));
+    assert_eq!(bounds(5), [-100, 199].map(i64::to_le_bytes));
+    assert_eq!(bounds(7), [-100.0, 199.0].map(f32::to_le_bytes));
+    assert_eq!(bounds(15), [vec![0x9c], vec![0, 199]]);
+    assert!(file.statistics.values().all(|it| (it.values, it.nulls, it.nans) == (21_003, 1909, 0)));
 }
 
 #[test]

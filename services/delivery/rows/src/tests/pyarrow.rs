@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::described;
-use super::parquet_file::{file_of_every_type, file_of_many_strings};
+use super::parquet_file::{file_of_every_type, file_of_many_numbers, file_of_many_strings};
 use crate::{Compression, ParquetReader, Value};
 
 const PRELUDE: &str = "
@@ -89,4 +89,18 @@ for row in pq.ParquetFile(pa.BufferReader(sys.stdin.buffer.read())).read(use_thr
         let (file, texts) = file_of_many_strings(compression);
         assert!(python(script, &file.bytes) == texts.concat().as_bytes());
     }
+}
+
+#[test]
+#[ignore = "installs PyArrow"]
+fn pyarrow_reads_many_numbers() {
+    let script = r"
+table = pq.ParquetFile(pa.BufferReader(sys.stdin.buffer.read())).read(use_threads=False)
+for position, column in enumerate(table.columns):
+    numbers = [(at if position % 2 else at % 300) - 100 for at in range(21003)]
+    if position < 2: numbers = [it % 3 == 0 for it in numbers]
+    if position > 15: numbers = [uuid.UUID(int=it % 2**128) for it in numbers]
+    assert column.to_pylist() == [None if at % 11 == 5 else it for at, it in enumerate(numbers)], position
+";
+    python(script, &file_of_many_numbers(Compression::Zstd).0.bytes);
 }
