@@ -58,7 +58,7 @@ impl<'a> Markers<'a> {
 }
 
 /// Returns whether there are any.
-fn unify_placeholders(row: &mut Value<'_>) -> bool {
+pub(super) fn unify_placeholders(row: &mut Value<'_>) -> bool {
     let Value::Struct(row) = row else { return false };
     let mut has_any = false;
     for (name, value) in row {

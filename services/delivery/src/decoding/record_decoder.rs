@@ -8,7 +8,7 @@ use schemas::framing::{Framed, SchemaId};
 
 use super::connect::{ConnectJson, Envelope, Known};
 use super::framing::Part;
-use super::markers::Markers;
+use super::markers::{Markers, unify_placeholders};
 use super::memo::Memo;
 use super::settings::{KeyFormat, Settings};
 use super::{BatchSchemas, text_or_bytes};
@@ -213,12 +213,14 @@ impl Decoder for RecordDecoder {
         let Some(Input { mut value, mut columns, mut envelope }) = self.input(record)? else {
             return Ok(Decoded::Tombstone);
         };
-        let markers = Markers::read(&self.settings, &mut value, envelope);
         if let Some(expression) = self.expression(record) {
+            let markers = Markers::read(&self.settings, &mut value, envelope);
             let Some(output) = expression.run(value)? else { return Ok(Decoded::Filtered) };
             value = output;
             envelope = envelope.remove_from(&mut value);
             markers.apply_to(&mut value)?;
+        } else if self.settings.follows_placeholders {
+            unify_placeholders(&mut value);
         }
         let mut name = "value";
         // Release 0.2 reads Connect's JSON after the expression.

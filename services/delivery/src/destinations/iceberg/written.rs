@@ -58,8 +58,11 @@ pub(super) async fn write(
     rejections.append(&mut written.rejections);
     assert!(!target.stops || rejections.len() <= 1, "a batch stops at its first rejection");
     written.rejections = note::in_order(rejections);
-    let records = indexes.iter().filter(|index| **index < end).map(|index| &target.batch.records[*index]);
-    for (partition, offset) in early.keys().copied().chain(records.map(|it| (it.partition, it.offset))) {
+    let records = &target.batch.records;
+    let covered = &indexes[..indexes.partition_point(|index| *index < end)];
+    let runs = covered.chunk_by(|one, next| records[*one].partition == records[*next].partition);
+    let last = runs.map(|run| &records[run[run.len() - 1]]).map(|it| (it.partition, it.offset));
+    for (partition, offset) in early.keys().copied().chain(last) {
         written.ends.insert(partition, offset + 1);
     }
     Ok(Outcome::Written(written))
