@@ -5,7 +5,7 @@ mod parser;
 
 use crate::column::{Named, position_of};
 use crate::{Column, Row, RowError, Type, Value};
-pub(crate) use cast::Cast;
+pub use cast::Cast;
 
 #[derive(Clone, Debug, Default)]
 pub struct Declarations {

@@ -27,7 +27,7 @@ pub use column::{
     COLUMNS_MAX, Column, NAME_BYTES_MAX, Named, Type, assign_ids, is_equal_without_case, match_fields,
 };
 pub use columns::{Columns, Guess};
-pub use declarations::Declarations;
+pub use declarations::{Cast, Declarations};
 pub use fault::Fault;
 pub use fitting::{Fitting, Growth, Overflow, Rules, joined};
 pub use form::{Form, keep_forms};

@@ -12,15 +12,15 @@ use crate::{Type, Value};
 pub(super) const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Cast {
-    pub(crate) kind: Type,
+pub struct Cast {
+    pub kind: Type,
     /// What a number counts, if it may be a date or a time.
-    pub(crate) unit_nanos: Option<i128>,
+    pub unit_nanos: Option<i128>,
 }
 
 impl Cast {
     /// Leaves a value that it cannot convert.
-    pub(crate) fn apply(&self, value: &mut Value<'_>, rounds: bool) {
+    pub fn apply(&self, value: &mut Value<'_>, rounds: bool) {
         let cast = match (&self.kind, &*value) {
             (Type::Json, _) | (_, Value::Null) | (Type::String, Value::String(_)) => None,
             (Type::String, _) => Some(Value::String(value.text().into_owned().into())),

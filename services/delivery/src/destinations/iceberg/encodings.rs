@@ -1,17 +1,8 @@
 //! The setting `types.decode`: reads dates, times and bytes as if `column.types` had declared the table's types.
 
-use std::sync::LazyLock;
-
-use rows::{Column, Declarations, Row, Type, Value};
+use rows::{Cast, Column, Row, Type, Value};
 
 use super::settings::Settings;
-
-/// Each field has the name of its type. The units are those of Kafka Connect.
-static ENCODINGS: LazyLock<Declarations> = LazyLock::new(|| {
-    let text =
-        "date:date, time:time(ms), timestamp:timestamp(ms), timestamptz:timestamptz(ms), binary:binary";
-    Declarations::parse(text).expect("the declarations are valid")
-});
 
 impl Settings {
     pub(super) fn decode_row(&self, row: &mut Row<'_>, columns: &[Column]) {
@@ -37,11 +28,12 @@ impl Settings {
             (Value::Map(entries), Type::Map(pair)) => {
                 entries.iter_mut().for_each(|it| self.decode(&mut it.1, &pair[1].kind))
             }
-            (value, _) => {
-                let mut row: Row<'_> = vec![(kind.to_string().into(), std::mem::replace(value, Value::Null))];
-                ENCODINGS.convert(&mut row);
-                *value = row.remove(0).1;
+            // The units are those of Kafka Connect.
+            (value, Type::Date | Type::Time | Type::Timestamp { .. } | Type::Bytes) => {
+                Cast { kind: kind.clone(), unit_nanos: (*kind != Type::Date).then_some(1_000_000) }
+                    .apply(value, false)
             }
+            _ => {}
         }
     }
 }
