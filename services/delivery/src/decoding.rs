@@ -123,17 +123,15 @@ impl Decoding {
     }
 
     fn source(&self) -> Result<&dyn SchemaSource, LoadError> {
-        let Some(source) = &self.source else {
-            return Err(LoadError::Unusable("the delivery has no schema registry".to_owned()));
-        };
-        Ok(&**source)
+        self.source
+            .as_deref()
+            .ok_or_else(|| LoadError::Unusable("the delivery has no schema registry".to_owned()))
     }
 
     async fn fetch(&self, id: SchemaId, subject: &str) -> Result<Arc<Loaded>, LoadError> {
         let schema = self.source()?.schema(id, subject).await?;
         let format = schema.format();
-        let decoder = SchemaDecoder::with_mapping(Arc::new(schema), self.settings.mapping);
-        Ok(Arc::new(Loaded { format, decoder: decoder.map_err(|error| LoadError::Unusable(error.0))? }))
+        Ok(Arc::new(Loaded { format, decoder: SchemaDecoder::new(Arc::new(schema), self.settings.mapping) }))
     }
 }
 

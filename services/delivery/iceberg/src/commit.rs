@@ -37,8 +37,7 @@ pub struct Commit<'a> {
     pub removed: BTreeSet<String>,
     pub offsets: Option<Offsets>,
     pub log: Option<LogUpdate<'a>>,
-    /// None makes all types final.
-    pub guesses: Option<Guesses>,
+    pub guesses: Guesses,
     pub merges_manifests: bool,
 }
 
@@ -52,7 +51,7 @@ impl<'a> Commit<'a> {
             removed: BTreeSet::new(),
             offsets: None,
             log: None,
-            guesses: None,
+            guesses: Guesses::default(),
             merges_manifests: true,
         }
     }
@@ -73,7 +72,7 @@ impl Table {
     /// Succeeds only if the current snapshot and schema are still those of `base`. After false or an error, only the
     /// table shows whether the commit took effect.
     pub async fn commit(&mut self, base: &Metadata, commit: Commit<'_>) -> Result<bool, Error> {
-        let mut updates = Vec::from_iter(commit.guesses.as_ref().and_then(|it| it.update(base)));
+        let mut updates = Vec::from_iter(commit.guesses.update(base));
         let mut schema = commit.schema.to_json(base.current_schema_id);
         let stored = base.schema()?;
         if commit.schema.twins != stored.twins {

@@ -82,11 +82,6 @@ impl Table {
                     .map_err(|error| Error::Refused(format!("cannot write a delete file: {error}")))?;
             }
         }
-        let mut file = writer.finish()?;
-        // Readers match delete files to data files by these bounds, and shortened paths would all be the same.
-        let bounds = file.statistics.entry(PATH_ID).or_default();
-        bounds.lower = positions.keys().next().map(|path| path.clone().into_bytes());
-        bounds.upper = positions.keys().next_back().map(|path| path.clone().into_bytes());
-        self.write(base, Content::PositionDeletes, partition, file).await
+        self.write(base, Content::PositionDeletes, partition, writer.finish()?).await
     }
 }

@@ -35,7 +35,7 @@ pub use commit::Commit;
 pub use guesses::{GuessedColumn, Guesses};
 pub use key_index::{Key, Place, Removal};
 pub use maintenance::Maintenance;
-pub use manifest::DataFile;
+pub use manifest::{Content, DataFile};
 pub use metadata::{Metadata, NewTable};
 pub use offsets::Offsets;
 pub use partition::{Partition, PartitionBy, Spec, TimeTypes};

@@ -20,7 +20,7 @@ static DETAILS: LazyLock<Encoder> =
     LazyLock::new(|| Encoder::new(&[vec![required(101, "file_format", "string")], detail_fields()].concat()));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub enum Content {
     Data,
     PositionDeletes,
     EqualityDeletes,

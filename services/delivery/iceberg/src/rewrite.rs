@@ -141,7 +141,7 @@ impl<'a> Rewrite<'a> {
     async fn close_file(&mut self) -> Result<(), Error> {
         let file = std::mem::replace(&mut self.writer, self.schema.writer()).finish()?;
         if file.rows > 0 {
-            self.written.push(self.table.write_rows(self.base, self.partition, file).await?);
+            self.written.push(self.table.write(self.base, Content::Data, self.partition, file).await?);
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Table {
             }
             let added = copies.values().flatten().collect();
             let removed = live.into_iter().map(|it| it.path).collect();
-            let guesses = Some(guesses.clone());
+            let guesses = guesses.clone();
             if self.commit(&base, Commit { added, removed, guesses, ..Commit::new("types", schema) }).await? {
                 break;
             }

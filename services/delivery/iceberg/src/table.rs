@@ -77,17 +77,8 @@ impl Table {
         Ok(())
     }
 
-    /// Stores a file of rows. It is invisible until a commit adds it.
-    pub async fn write_rows(
-        &self,
-        base: &Metadata,
-        partition: &Partition,
-        file: ParquetFile,
-    ) -> Result<DataFile, Error> {
-        self.write(base, Content::Data, partition, file).await
-    }
-
-    pub(crate) async fn write(
+    /// Stores a file. It is invisible until a commit adds it.
+    pub async fn write(
         &self,
         base: &Metadata,
         content: Content,

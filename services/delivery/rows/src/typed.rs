@@ -32,11 +32,7 @@ pub struct SchemaDecoder {
 }
 
 impl SchemaDecoder {
-    pub fn new(schema: Arc<Schema>) -> Result<SchemaDecoder, RowError> {
-        SchemaDecoder::with_mapping(schema, Mapping::All)
-    }
-
-    pub fn with_mapping(schema: Arc<Schema>, mapping: Mapping) -> Result<SchemaDecoder, RowError> {
+    pub fn new(schema: Arc<Schema>, mapping: Mapping) -> SchemaDecoder {
         let columns = match &*schema {
             Schema::Avro(avro) => columns_of(Some(avro::row_type(avro, mapping))),
             Schema::Json(json) => json_schema::columns(json.stored_text()),
@@ -44,7 +40,7 @@ impl SchemaDecoder {
         };
         let messages =
             schema.message_names().into_iter().map(|name| (name.into(), OnceLock::new())).collect();
-        Ok(SchemaDecoder { schema, mapping, columns, messages })
+        SchemaDecoder { schema, mapping, columns, messages }
     }
 
     /// `payload` follows the schema id, and starts with the message indexes for Protobuf. The columns are those of

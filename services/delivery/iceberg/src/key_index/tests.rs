@@ -48,7 +48,8 @@ async fn commit(table: &mut Table, files: &[(Option<i64>, Row<'_>)]) {
     for (column, row) in files {
         let mut writer = schema.writer();
         writer.push(row).unwrap();
-        let mut file = table.write_rows(&base, &partition, writer.finish().unwrap()).await.unwrap();
+        let mut file =
+            table.write(&base, crate::Content::Data, &partition, writer.finish().unwrap()).await.unwrap();
         if let Some(id) = column {
             file.content = Content::EqualityDeletes;
             file.details = vec![(101, Datum::text("PARQUET")), (135, Datum::Array(vec![Datum::Long(*id)]))];

@@ -84,7 +84,7 @@ impl Table {
             let commit = Commit {
                 added,
                 removed: round.removed.clone(),
-                guesses: Some(base.guesses()),
+                guesses: base.guesses(),
                 ..Commit::new(COMPACTION, &schema)
             };
             if self.commit(&base, commit).await? {

@@ -93,17 +93,11 @@ impl Table {
 
     /// The keys of a manifest and of its live files.
     async fn keys_of(&self, manifest: &Manifest) -> Result<Vec<String>, Error> {
-        let mut keys: Vec<_> = match self.manifests.get(&manifest.path) {
-            Some(files) => files.iter().filter_map(|it| self.storage.key(&it.path)).collect(),
-            None => self
-                .entries(manifest, false)
-                .await?
-                .iter()
-                .filter_map(|it| self.storage.key(&it.file.path))
-                .collect(),
+        let paths: Vec<_> = match self.manifests.get(&manifest.path) {
+            Some(files) => files.iter().map(|it| it.path.clone()).collect(),
+            None => self.entries(manifest, false).await?.into_iter().map(|it| it.file.path).collect(),
         };
-        keys.extend(self.storage.key(&manifest.path));
-        Ok(keys)
+        Ok(paths.iter().chain([&manifest.path]).filter_map(|path| self.storage.key(path)).collect())
     }
 
     async fn retain_unused(

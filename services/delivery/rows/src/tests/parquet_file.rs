@@ -68,6 +68,15 @@ fn bounds_leave_out_nan_and_enclose_long_strings() {
 }
 
 #[test]
+fn the_paths_of_position_deletes_have_whole_bounds() {
+    let column = Column { id: Some(2_147_483_546), ..Column::new("file_path", Type::String) };
+    let (mut writer, path) = (ParquetWriter::new(&[column], Compression::None), "a".repeat(500));
+    writer.push(&Value::String((*path).into()).into_row("file_path")).unwrap();
+    let found = writer.finish().unwrap().statistics.into_values().next().unwrap();
+    assert_eq!([found.lower.unwrap(), found.upper.unwrap()], [path.as_bytes(); 2]);
+}
+
+#[test]
 fn a_rejected_row_leaves_no_trace() {
     let (columns, texts) = every_type();
     let write = |rejected: &[&str]| {

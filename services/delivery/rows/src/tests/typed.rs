@@ -13,7 +13,7 @@ use crate::{
 
 fn prepare(format: Format, text: &str) -> (Arc<Schema>, SchemaDecoder) {
     let schema = Arc::new(Schema::parse(format, text, &[], Origin::New).unwrap());
-    (schema.clone(), SchemaDecoder::new(schema).unwrap())
+    (schema.clone(), SchemaDecoder::new(schema, crate::Mapping::All))
 }
 
 /// The value as JSON, and the columns of a file that has it.
@@ -189,7 +189,7 @@ fn the_types_of_debezium_are_the_same_in_json_and_avro() {
             (Value::Struct(payload.into_row("value")), connect.columns())
         );
         assert_eq!(decoder.sql_type(&["value"]), connect.sql_type(&[]));
-        let unconverted = SchemaDecoder::with_mapping(avro, Mapping::Kafka).unwrap();
+        let unconverted = SchemaDecoder::new(avro, Mapping::Kafka);
         assert_eq!(unconverted.decode(&bytes).unwrap().0.to_json(), format!(r#"{{"value":{in_json}}}"#));
     }
 }

@@ -8,7 +8,7 @@ use rows::{Column, Row, RowError, Value};
 use super::origin::with_origin_columns;
 use super::settings::Settings;
 use super::shape::Shape;
-use crate::batch::{Batch, share_thread};
+use crate::batch::{Batch, Decoder, Record, share_thread};
 use crate::changes::{Change, Mode, Position};
 use crate::destination::{Failure, Rejection};
 
@@ -25,18 +25,20 @@ pub(super) enum Start<'a> {
 
 struct Creation<'a> {
     settings: &'a Settings,
+    decoder: &'a dyn Decoder,
     shape: Shape<'a>,
     time_types: TimeTypes,
     has_rows: bool,
 }
 
 impl<'a> Creation<'a> {
+    /// `record` is None for the key of a delete.
     fn add(
         &mut self,
         key: &Row<'_>,
         mut row: Row<'_>,
         schema: Option<&'a [Column]>,
-        has_schema: bool,
+        record: Option<&Record>,
     ) -> Result<(), RowError> {
         if let Some((name, _)) =
             key.iter().find(|it| matches!(it.1, Value::Float(_) | Value::Double(_) | Value::Number(_)))
@@ -63,7 +65,8 @@ impl<'a> Creation<'a> {
             checked => checked?,
         }
         self.shape.follow(&mut row, schema);
-        self.shape.fit(&mut row, schema, has_schema)?;
+        self.shape.fit(&mut row, schema, record.is_none_or(|it| self.decoder.has_schema(it)))?;
+        record.into_iter().for_each(|it| self.shape.count(it));
         self.has_rows = true;
         Ok(())
     }
@@ -102,23 +105,19 @@ pub(super) async fn start<'a>(
         checked => checked?,
     }
     let shape = Shape::of_new_table(settings);
-    let mut creation = Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false };
+    let mut creation =
+        Creation { settings, decoder: &*batch.decoder, shape, time_types: TimeTypes::new(), has_rows: false };
     let mut rejections = Vec::new();
     let mut deletes = EarlyDeletes::new();
     for (index, record) in batch.records.iter().enumerate() {
         share_thread(index).await;
-        let has_schema = batch.decoder.has_schema(record);
         let added = settings.changes.ordered(&*batch.decoder, record).and_then(|(change, position)| {
             let key = match change {
                 Change::Append { row, columns } => {
-                    return creation
-                        .add(&Row::new(), row, columns, has_schema)
-                        .map(|()| creation.shape.count(record));
+                    return creation.add(&Row::new(), row, columns, Some(record));
                 }
                 Change::Upsert { key, row, columns, .. } => {
-                    return creation
-                        .add(&key, row, columns, has_schema)
-                        .map(|()| creation.shape.count(record));
+                    return creation.add(&key, row, columns, Some(record));
                 }
                 Change::Skip => return Ok(()),
                 Change::Delete { key } | Change::Move { from: key, .. } => Some(rows::owned_row(key)),
@@ -128,7 +127,7 @@ pub(super) async fn start<'a>(
                 if let Some(key) = key.as_ref().filter(|_| !creation.has_rows && can_start_with_key(settings))
                 {
                     // The table stores the position of the delete. After an error, it stays in memory.
-                    let _ = creation.add(key, key.clone(), None, true);
+                    let _ = creation.add(key, key.clone(), None, None);
                 }
                 deletes.insert((record.partition, record.offset), (key, position));
             }

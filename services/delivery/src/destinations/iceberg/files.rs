@@ -1,7 +1,7 @@
 //! The data files of one batch.
 
 use futures_util::future::try_join_all;
-use iceberg::{DataFile, Metadata, Partition, Table};
+use iceberg::{Content, DataFile, Metadata, Partition, Table};
 use rows::{ParquetFile, ParquetWriter};
 
 pub(super) const FILE_BYTES_MAX: usize = 128 << 20;
@@ -41,7 +41,7 @@ impl<'a> Files<'a> {
         let Files { table, base, .. } = *self;
         let mut writes = Vec::new();
         for (partition, file) in self.waiting.drain(..) {
-            writes.push(async move { table.write_rows(base, &partition, file).await });
+            writes.push(async move { table.write(base, Content::Data, &partition, file).await });
         }
         self.stored.extend(try_join_all(writes).await?);
         Ok(())

@@ -147,7 +147,7 @@ impl Written {
             removed: removal.removed,
             offsets: Some(offsets),
             log: target.settings.changes.keeps_positions().then_some(log),
-            guesses: Some(self.guesses.clone()),
+            guesses: self.guesses.clone(),
             merges_manifests: target.settings.maintenance.is_some(),
         };
         Ok(table.commit(target.base, commit).await?)
