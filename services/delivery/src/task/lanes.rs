@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::consumer::{Connections, fetch_committed};
+use client::consumer::{Connections, Positions, fetch_committed};
 use metadata::deliveries::TASKS_MAX;
 use protocol::{Str, Uuid};
 
@@ -94,5 +94,21 @@ impl Lanes {
             progress.errors.extend(metadata.function_error.clone().map(|error| (partition, error)));
         }
         Some(progress)
+    }
+
+    /// The offsets of one lane of `all`, which replaces these lanes. The overflowed fields of each go to one new lane.
+    pub(super) fn successor(&self, all: &Progress, lane: u32, topic: &str) -> Positions {
+        let mut own = Progress { header: all.header.clone(), ..Progress::default() };
+        for partition in all.header.partitions_of(lane, all.header.partitions) {
+            own.offsets.insert(partition, all.offsets.get(&partition).copied().unwrap_or(0));
+            own.stops.extend(all.stops.get(&partition).map(|stop| (partition, stop.clone())));
+            if let Some((_, Metadata { header: Some(former), .. })) = self.found.get(&partition) {
+                let sum = &mut own.header.overflowed;
+                sum.version = sum.version.max(former.overflowed.version);
+                former.overflowed.fields.iter().for_each(|it| it.clone().add_to(&mut sum.fields));
+            }
+        }
+        own.header.limit_overflowed();
+        own.changes_from(&Progress::default(), topic)
     }
 }

@@ -107,15 +107,6 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// With a new delivery id.
-    pub(super) fn new(kafka: &Connections, input: &Input, topic_id: Uuid, partitions: i32) -> Header {
-        let delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
-        let tasks = input.tasks;
-        let lanes = Some(if input.has_one_lane { 1 } else { partitions.unsigned_abs() })
-            .filter(|count| *count < tasks);
-        Header { delivery_id, topic_id: topic_id.0, tasks, partitions, lanes, ..Header::default() }
-    }
-
     /// Counts the latest fields without their names until the others fit.
     pub(super) fn limit_overflowed(&mut self) {
         let fields = &mut self.overflowed.fields;
@@ -240,6 +231,18 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// Of all lanes, with a new delivery id and without offsets.
+    pub(super) fn new(kafka: &Connections, input: &Input, topic: (Uuid, i32), version: u64) -> Progress {
+        let (Uuid(topic_id), partitions) = topic;
+        let tasks = input.tasks;
+        let lanes = Some(if input.has_one_lane { 1 } else { partitions.unsigned_abs() })
+            .filter(|count| *count < tasks);
+        let header = Header { topic_id, tasks, version, partitions, lanes, ..Header::default() };
+        let mut all = Progress { header, ..Progress::default() };
+        all.change_id(kafka);
+        all
+    }
+
     /// In an ordered topic, all partitions wait for a rejected record, because later changes may depend on it.
     pub(super) fn waits(&self, partition: i32, input: &Input) -> bool {
         self.stops.contains_key(&partition) || input.has_one_lane && !self.stops.is_empty()
@@ -325,19 +328,6 @@ impl Progress {
             }
         }
         changes
-    }
-
-    /// The offsets of one lane, if this has the partitions of all.
-    pub(super) fn positions_of(&self, lane: u32, topic: &str) -> Positions {
-        let mut own = Progress { header: self.header.clone(), ..Progress::default() };
-        if lane > 0 {
-            own.header.overflowed = Overflowed::default();
-        }
-        for partition in self.header.partitions_of(lane, self.header.partitions) {
-            own.offsets.insert(partition, self.offsets.get(&partition).copied().unwrap_or(0));
-            own.stops.extend(self.stops.get(&partition).map(|stop| (partition, stop.clone())));
-        }
-        own.changes_from(&Progress::default(), topic)
     }
 }
 

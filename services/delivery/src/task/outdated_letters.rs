@@ -10,7 +10,7 @@ use wire::client::{EARLIEST, LATEST};
 
 use super::journal::Journal;
 use super::lanes::{Lanes, Scope};
-use super::ledger::{Header, Input, Progress};
+use super::ledger::{Input, Progress};
 use super::source::{Source, offsets_at};
 use super::{TaskError, describe, letters};
 use crate::batch::Record;
@@ -36,11 +36,10 @@ impl OutdatedLetters<'_> {
         }
         let session = Journal::new(self.kafka, &input.group, 0).open().await?;
         let stored = Lanes::read(self.kafka, &input, Scope::All).await?.progress(0).unwrap_or_default();
-        let header = Header {
-            version: stored.header.version,
-            ..Header::new(self.kafka, &input, topic_id, partitions)
-        };
-        let mut next = Progress { header, offsets: earliest, ..Progress::default() };
+        let mut next = Progress::new(self.kafka, &input, (topic_id, partitions), stored.header.version);
+        next.header.overflowed = stored.header.overflowed;
+        next.header.dismissed_in = stored.header.dismissed_in;
+        next.offsets = earliest;
         for (partition, offset) in &mut next.offsets {
             *offset = stored.offsets.get(partition).map_or(*offset, |handled| (*handled).max(*offset));
         }
@@ -57,7 +56,7 @@ impl OutdatedLetters<'_> {
                     }
                 }
                 next.offsets.extend(read.ends);
-                transaction.commit(next.positions_of(0, &input.topic)).await?;
+                transaction.commit(next.changes_from(&Progress::default(), &input.topic)).await?;
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use wire::client::{EARLIEST, LATEST};
 use super::TaskError;
 use super::journal::Journal;
 use super::lanes::{Lanes, Scope};
-use super::ledger::{Header, Input, Progress};
+use super::ledger::{Input, Progress};
 use super::outdated_letters::OutdatedLetters;
 use super::source::offsets_of_topics;
 use super::topics::{self, Selected};
@@ -46,21 +46,17 @@ pub async fn reset_at(
         letters
             .starts
             .extend(offsets.iter().map(|(index, start)| ((id, *index), if is_new { 0 } else { *start })));
-        let mut header = Header::new(kafka, &input, id, partitions);
-        header.version = version.unwrap_or(0);
-        header.history = match is_new_history {
+        let mut all =
+            Progress { offsets, ..Progress::new(kafka, &input, (id, partitions), version.unwrap_or(0)) };
+        all.header.history = match is_new_history {
             true => kafka.host.entropy().u64(),
             false => former.progress(0).map_or(0, |it| it.header.history),
         };
-        if !is_new {
-            header.overflowed = former.progress(0).unwrap_or_default().header.overflowed;
-        }
-        let all = Progress { header, offsets, ..Progress::default() };
         for lane in 0..all.header.lane_count() {
             by_task
                 .entry(input.task_of(lane, &all.header))
                 .or_default()
-                .push((input.clone(), all.positions_of(lane, &topic)));
+                .push((input.clone(), former.successor(&all, lane, &topic)));
         }
     }
     // A reset must not need the permissions for a resend.

@@ -144,14 +144,11 @@ impl Runner {
             assert!(header.plan.is_none() && header.has_lanes_of(&self.stored.header));
             all.header.time_ms_min = all.header.time_ms_min.max(header.time_ms_min);
             all.header.mostly_rejected = all.header.mostly_rejected.or(header.mostly_rejected);
-            all.header.overflowed.version = all.header.overflowed.version.max(header.overflowed.version);
-            header.overflowed.fields.into_iter().for_each(|it| it.add_to(&mut all.header.overflowed.fields));
             all.offsets.extend(offsets);
             all.stops.extend(stops);
         }
-        all.header.limit_overflowed();
         let session = self.session.take().expect("the runner has taken lane 0");
-        store_lanes(&session, &all, &self.input.topic).await
+        store_lanes(&session, lanes, &all, &self.input.topic).await
     }
 
     /// Starts a topic that has appeared since the reset, or the dead letters, at the first record. Only task 0 does
@@ -170,18 +167,23 @@ impl Runner {
         }
         let mut all = self.without_offsets(&lanes);
         all.offsets = offsets_at(&self.task.kafka, &self.input.topic, 0..lanes.partitions, EARLIEST).await?;
-        store_lanes(&session, &all, &self.input.topic).await
+        store_lanes(&session, &lanes, &all, &self.input.topic).await
     }
 
     fn without_offsets(&self, lanes: &Lanes) -> Progress {
-        let header = Header::new(&self.task.kafka, &self.input, lanes.topic_id, lanes.partitions);
-        Progress { header: Header { version: self.task.version, ..header }, ..Progress::default() }
+        Progress::new(&self.task.kafka, &self.input, (lanes.topic_id, lanes.partitions), self.task.version)
     }
 }
 
 /// The caller reads the lanes again, and so repeats a commit that another topic has spoiled.
-async fn store_lanes(session: &Session, all: &Progress, topic: &str) -> Result<(), TaskError> {
-    let positions = (0..all.header.lane_count()).flat_map(|lane| all.positions_of(lane, topic)).collect();
+async fn store_lanes(
+    session: &Session,
+    former: &Lanes,
+    all: &Progress,
+    topic: &str,
+) -> Result<(), TaskError> {
+    let positions =
+        (0..all.header.lane_count()).flat_map(|lane| former.successor(all, lane, topic)).collect();
     match session.commit(positions).await {
         Err(CommitError::Own(error)) => Err(error),
         _ => Ok(()),

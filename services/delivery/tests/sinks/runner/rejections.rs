@@ -125,3 +125,28 @@ async fn overflowed_fields_survive_a_restart_and_a_resend_until_they_are_dismiss
     node.append("t", &[r#"{"a":2}"#]).await;
     assert_eq!(fields(Running::start(task(5)).until(|it| it.records == 1).await), []);
 }
+
+#[tokio::test]
+async fn overflowed_fields_of_each_task_survive_a_reset() {
+    const SETTINGS: [(&str, &str); 4] =
+        [("defaults", "0.3"), ("format", "parquet"), ("tasks", "2"), ("from", "latest")];
+    let node = Node::start(2, &SETTINGS).await;
+    let second = || Running::start(task::Task { index: 1, ..node.task(&SETTINGS) });
+    node.produce(&[(1, r#"{"a":1}"#), (1, r#"{"a":"x"}"#)], true).await;
+    let before = second().until(|it| it.records == 2).await.overflowed_fields;
+    assert_eq!(before.len(), 1);
+    task::reset(&node.kafka(), &definition(&SETTINGS)).await.unwrap();
+    assert_eq!(second().until(|it| it.step == Step::Reading).await.overflowed_fields, before);
+}
+
+#[tokio::test]
+async fn overflowed_fields_of_a_resend_survive_a_reset() {
+    const PARQUET: [(&str, &str); 2] = [("defaults", "0.3"), ("format", "parquet")];
+    let node = Node::start(1, &[]).await;
+    node.append("t", &[r#"{"a":1}"#, r#"{"a":"x"}"#, "bad"]).await;
+    Running::start(node.task(&[("jq", ".a.x")])).until(|it| it.waiting_dead_letters == 3).await;
+    node.task(&PARQUET).resend().await.unwrap();
+    task::reset(&node.kafka(), &definition(&[])).await.unwrap();
+    let mut paused = Running::start(node.task(&[("paused", "true")]));
+    paused.until(|it| it.overflowed_in_resends.len() == 1).await;
+}
