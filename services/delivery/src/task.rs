@@ -291,7 +291,7 @@ impl Task {
 
     fn into_runner(self, input: Input) -> Box<Runner> {
         let (task, destination) = Shared::new(self);
-        Runner::alone(&task, input, destination)
+        Runner::new(&task, input, Some(destination), None)
     }
 
     /// Returns only if the task is fenced. The caller then starts it again if it is still the owner.
@@ -299,12 +299,10 @@ impl Task {
         let has_resend = self.has_resend;
         let (task, destination) = Shared::new(self);
         let work = async {
-            match task.definition.selection.topic() {
-                Some(topic) => {
-                    Runner::alone(&task, Input::records(&task.definition, topic), destination).run().await
-                }
-                None => Box::pin(pattern::run(&task)).await,
-            }
+            let Some(topic) = task.definition.selection.topic() else {
+                return Box::pin(pattern::run(&task)).await;
+            };
+            Runner::new(&task, Input::records(&task.definition, topic), Some(destination), None).run().await
         };
         // Cancellation is safe: it is the same as a crash.
         tokio::select! {

@@ -12,7 +12,7 @@ use host::Mutex;
 use tokio::sync::watch;
 
 use super::feed::Hub;
-use super::ledger::short_reason;
+use super::ledger::{Input, short_reason};
 use super::runner::{Matched, Runner, STOPPED_RECORDS_MAX};
 use super::shared::Shared;
 use super::topics::{self, Selected};
@@ -73,8 +73,8 @@ impl Topic {
         let error = (!selected.is_readable).then(|| topics::unreadable(name));
         let (sender, status) = watch::channel(Status { error, ..Status::default() });
         let partitions = Arc::new(AtomicI32::new(selected.partitions));
-        let matched = Matched { hub: Arc::clone(hub), partitions: Arc::clone(&partitions) };
-        let work = Box::pin(deliver(Arc::clone(task), name.to_owned(), matched, sender));
+        let matched = Matched { hub: Arc::clone(hub), partitions: Arc::clone(&partitions), status: sender };
+        let work = Box::pin(deliver(Arc::clone(task), Input::records(&task.definition, name), matched));
         let runner =
             selected.is_readable.then(|| Background::spawn(&task.kafka.host, "delivery topic", work));
         Topic { selected, partitions, status, _runner: runner }
@@ -82,14 +82,14 @@ impl Topic {
 }
 
 /// A panic stops only this topic.
-async fn deliver(task: Arc<Shared>, topic: String, matched: Matched, status: watch::Sender<Status>) {
+async fn deliver(task: Arc<Shared>, input: Input, matched: Matched) {
     loop {
-        let runner = Runner::of_pattern(&task, &topic, matched.clone(), status.clone());
+        let runner = Runner::new(&task, input.clone(), None, Some(matched.clone()));
         if AssertUnwindSafe(runner.run()).catch_unwind().await.is_ok() {
             return;
         }
         let error = TaskError::Stopped("an internal error occurred; see the worker's log".to_owned());
-        status.send_modify(|status| status.error = Some(error));
+        matched.status.send_modify(|status| status.error = Some(error));
         task.kafka.host.clock().sleep(PANIC_WAIT).await;
     }
 }

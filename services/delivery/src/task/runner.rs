@@ -57,6 +57,7 @@ pub(super) struct Matched {
     pub(super) hub: Arc<Hub>,
     /// The number of partitions at the latest search.
     pub(super) partitions: Arc<AtomicI32>,
+    pub(super) status: watch::Sender<Status>,
 }
 
 pub(super) struct Runner {
@@ -92,35 +93,25 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    /// For a task that reads one topic.
-    pub(super) fn alone(task: &Arc<Shared>, input: Input, destination: Box<dyn Destination>) -> Box<Runner> {
-        let function = destination.function();
-        let tables = Tables::new(task, &task.definition.topic, Some(destination));
-        Box::new(Runner { function, ..Runner::new(task, input, tables) })
-    }
-
-    pub(super) fn of_pattern(
+    /// A task with one topic passes its `destination`. The runners of a pattern open their own.
+    pub(super) fn new(
         task: &Arc<Shared>,
-        topic: &str,
-        matched: Matched,
-        status: watch::Sender<Status>,
+        input: Input,
+        destination: Option<Box<dyn Destination>>,
+        matched: Option<Matched>,
     ) -> Box<Runner> {
-        let runner =
-            Runner::new(task, Input::records(&task.definition, topic), Tables::new(task, topic, None));
-        let function = task.function.as_ref().map(|function| Arc::new(function.for_topic(topic)));
-        Box::new(Runner { matched: Some(matched), status, function, ..runner })
-    }
-
-    fn new(task: &Arc<Shared>, input: Input, tables: Tables) -> Runner {
         let now = task.kafka.host.clock().now();
-        Runner {
+        let topic = if matched.is_some() { &input.topic } else { &task.definition.topic };
+        let of_topic =
+            |all: Arc<Function>| if matched.is_some() { Arc::new(all.for_topic(topic)) } else { all };
+        Box::new(Runner {
             task: Arc::clone(task),
+            status: matched.as_ref().map_or(&task.status, |it| &it.status).clone(),
+            function: task.function.clone().map(of_topic),
+            decoding: task.decoding(topic),
+            tables: Tables::new(task, topic, destination),
             input,
-            matched: None,
-            status: task.status.clone(),
-            function: None,
-            decoding: task.decoding(&tables.topic),
-            tables,
+            matched,
             lane: 0,
             session: None,
             stored: Progress::default(),
@@ -139,7 +130,7 @@ impl Runner {
             verify_at: now + CHECK_INTERVAL,
             maintain_at: now + MAINTENANCE_INTERVAL,
             refresh_at: now,
-        }
+        })
     }
 
     /// Returns if the task is fenced.
