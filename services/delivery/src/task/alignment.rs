@@ -4,15 +4,19 @@
 //! would lack the older values. No batch may therefore pass a change that another partition still has in the topic.
 
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::time::Duration;
+
+use client::consumer::ConsumerOptions;
 
 use super::TaskError;
 use super::pending::{Rank, rank};
-use super::source::{Collected, Source, size_bytes};
+use super::source::{Collected, Source, options, size_bytes};
 use crate::batch::{Record, share_thread};
 use crate::changes::Changes;
 use crate::decoding::Decoding;
 
 const STEP_BYTES_MIN: usize = 16 << 10;
+const FETCH_WAIT: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 struct Queue {
@@ -50,8 +54,13 @@ impl Alignment {
     }
 
     /// How much it reads of a partition at a time.
-    pub(super) fn step_bytes(&self) -> usize {
+    fn step_bytes(&self) -> usize {
         (self.bytes_max / 2 / self.queues.len()).max(STEP_BYTES_MIN)
+    }
+
+    /// For the source of `run`. A partition that is assigned again does not wait for a long fetch.
+    pub(super) fn options(&self) -> ConsumerOptions {
+        ConsumerOptions { partition_bytes_max: self.step_bytes(), fetch_wait_max: FETCH_WAIT, ..options(0) }
     }
 
     /// `source` has no partitions. Records after the end of the result are dropped.

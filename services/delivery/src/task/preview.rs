@@ -13,7 +13,7 @@ use wire::client::{EARLIEST, LATEST};
 use super::arrangement::{Arrangement, KnownTables, Rules};
 use super::pending::Pending;
 use super::shared::Shared;
-use super::source::{Source, offsets_of_topics};
+use super::source::{self, Source, offsets_of_topics};
 use super::tables::{self, Part};
 use super::topics::{self, Selected};
 use super::{Task, TaskError, reset};
@@ -130,7 +130,7 @@ impl DryRun {
         let mut samples = Vec::new();
         for (topic, starts) in starts.into_iter().take(topics) {
             let topic_id = selected[&topic].id;
-            let mut source = Source::new(kafka, &topic, topic_id, BYTES_MAX);
+            let mut source = Source::new(kafka, &topic, topic_id, source::options(0));
             source.assign_to_end(&starts).await?;
             let mut read = source.read_some(count / topics, BYTES_MAX / topics).await?;
             read.records = definition.unpacking.apply(read.records);

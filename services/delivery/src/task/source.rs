@@ -11,7 +11,7 @@ use protocol::{Str, Uuid};
 use wire::client::LATEST;
 
 use super::TaskError;
-use super::feed::{Feed, Tap};
+use super::feed::Feed;
 use super::topics::Selected;
 use crate::batch::Record;
 use crate::definition::Definition;
@@ -21,7 +21,6 @@ use crate::unpacking::Unpacking;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The batches of one partition keep the whole response in memory.
 const HELD_FETCH_BYTES_MIN: usize = 128 << 10;
-const STEP_FETCH_WAIT: Duration = Duration::from_millis(5);
 const CROWDED_WAIT: Duration = Duration::from_millis(3);
 const CROWDED_DELAY_MAX: Duration = Duration::from_millis(250);
 /// A revoked partition first finishes its call, which may take 15 minutes.
@@ -126,10 +125,8 @@ pub(super) fn options(batch_bytes: usize) -> ConsumerOptions {
 }
 
 impl Source {
-    pub(super) fn new(kafka: &Connections, topic: &str, topic_id: Uuid, batch_bytes: usize) -> Source {
-        // A task has twice the memory of its batch, and encoding needs most of the second half.
-        let consumer = Consumer::new(kafka.clone(), options(batch_bytes / 4));
-        Source::with(Feed::Own(Box::new(consumer)), kafka, topic, topic_id)
+    pub(super) fn new(kafka: &Connections, topic: &str, topic_id: Uuid, options: ConsumerOptions) -> Source {
+        Source::with(Feed::Own(Box::new(Consumer::new(kafka.clone(), options))), kafka, topic, topic_id)
     }
 
     /// For `read_some` of these offsets.
@@ -139,26 +136,11 @@ impl Source {
         partition: i32,
         offsets: Range<i64>,
     ) -> Source {
-        let mut source = Source::new(kafka, topic, topic_id, 0);
+        let mut source = Source::new(kafka, topic, topic_id, options(0));
         if !offsets.is_empty() {
             source.assign(partition, offsets.start, Some(offsets.end));
         }
         source
-    }
-
-    /// For short reads of stored records. A partition that is assigned again does not wait for a long fetch.
-    pub(super) fn in_steps(kafka: &Connections, topic: &str, topic_id: Uuid, step_bytes: usize) -> Source {
-        let options = ConsumerOptions {
-            partition_bytes_max: step_bytes,
-            fetch_wait_max: STEP_FETCH_WAIT,
-            ..options(0)
-        };
-        Source::with(Feed::Own(Box::new(Consumer::new(kafka.clone(), options))), kafka, topic, topic_id)
-    }
-
-    /// For a topic that shares its consumer with others.
-    pub(super) fn of_tap(tap: Tap, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
-        Source::with(Feed::Shared(tap), kafka, topic, topic_id)
     }
 
     /// For a function. Each partition may keep a fetch, so their size depends on the number of partitions.
@@ -189,7 +171,7 @@ impl Source {
         }
     }
 
-    fn with(feed: Feed, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
+    pub(super) fn with(feed: Feed, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
         Source {
             kafka: kafka.clone(),
             feed,
@@ -232,10 +214,6 @@ impl Source {
 
     pub(super) fn positions(&self) -> &BTreeMap<i32, i64> {
         &self.positions
-    }
-
-    pub(super) fn is_assigned(&self, partition: i32) -> bool {
-        self.positions.contains_key(&partition)
     }
 
     /// The consumer of a source from `of_tracks`.
@@ -332,8 +310,8 @@ impl Source {
 
     /// Reads from these offsets to the present ends of their partitions.
     pub(super) async fn assign_to_end(&mut self, starts: &BTreeMap<i32, i64>) -> Result<(), TaskError> {
-        let partitions: Vec<i32> = starts.keys().copied().collect();
-        for (partition, end) in offsets_at(&self.kafka, &self.topic.0, partitions.into_iter(), LATEST).await?
+        for (partition, end) in
+            offsets_at(&self.kafka, &self.topic.0, starts.clone().into_keys(), LATEST).await?
         {
             if starts[&partition] < end {
                 self.assign(partition, starts[&partition], Some(end));

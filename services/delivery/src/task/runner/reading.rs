@@ -11,8 +11,9 @@ use wire::client::LATEST;
 
 use super::{CHECK_INTERVAL, MAINTENANCE_INTERVAL, MEMORY_CHECK_INTERVAL, Runner};
 use crate::task::alignment::Alignment;
+use crate::task::feed::Feed;
 use crate::task::memory::Room;
-use crate::task::source::{Collected, Source, offsets_at};
+use crate::task::source::{Collected, Source, offsets_at, options};
 use crate::task::{Step, TaskError, describe};
 
 /// Time enough to fetch the records that are already waiting.
@@ -49,18 +50,19 @@ struct Timing {
 
 impl Runner {
     pub(super) fn source(&self) -> Source {
-        let topic = &self.input.topic;
+        let (kafka, topic) = (&self.task.kafka, &self.input.topic);
         let topic_id = Uuid(self.stored.header.topic_id);
         match &self.matched {
-            Some(matched) => Source::of_tap(matched.hub.tap(topic), &self.task.kafka, topic, topic_id),
-            None => Source::new(&self.task.kafka, topic, topic_id, self.task.definition.batch_bytes),
+            Some(matched) => Source::with(Feed::Shared(matched.hub.tap(topic)), kafka, topic, topic_id),
+            // A task has twice the memory of its batch, and encoding needs most of the second half.
+            None => Source::new(kafka, topic, topic_id, options(self.task.definition.batch_bytes / 4)),
         }
     }
 
     /// The source reads all partitions that need not wait.
     pub(super) fn assign_partitions(&self, source: &mut Source) {
         for (&partition, &offset) in &self.stored.offsets {
-            match (source.is_assigned(partition), self.stored.waits(partition, &self.input)) {
+            match (source.positions().contains_key(&partition), self.stored.waits(partition, &self.input)) {
                 (true, true) => source.unassign(partition),
                 (false, false) => source.assign(partition, offset, None),
                 _ => {}
@@ -147,7 +149,7 @@ impl Runner {
         };
         let alignment = Alignment::new(read, positions, &ends, bytes_max);
         let topic_id = Uuid(self.stored.header.topic_id);
-        let steps = Source::in_steps(&self.task.kafka, &self.input.topic, topic_id, alignment.step_bytes());
+        let steps = Source::new(&self.task.kafka, &self.input.topic, topic_id, alignment.options());
         self.task.in_turn(Box::pin(alignment.run(steps, changes, &mut self.decoding))).await
     }
 
