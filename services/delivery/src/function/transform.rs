@@ -8,7 +8,6 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use client::consumer::Connections;
 use host::Backoff;
-use rows::RowError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -49,36 +48,12 @@ const RECORD_OVERHEAD_BYTES: usize = 256;
 /// What the function makes of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Value(Bytes),
     /// With the keys for dynamic partitioning, which become headers.
-    Keyed(Bytes, BTreeMap<String, String>),
+    Value(Bytes, BTreeMap<String, String>),
     /// A tombstone, which the contract cannot express.
     Unchanged,
     Dropped,
     Failed(String),
-}
-
-impl Verdict {
-    /// The record for the destination, None if it is dropped, or the reason for a dead letter.
-    pub(crate) fn apply(self, original: &Record) -> Result<Option<Record>, RowError> {
-        match self {
-            Verdict::Value(value) if original.value.as_ref() != Some(&value) => {
-                let mut record = Record { value: Some(value), ..original.clone() };
-                // That header names the schema of the former value.
-                record.headers.retain(|(key, _)| key != schemas::framing::VALUE_HEADER);
-                Ok(Some(record))
-            }
-            Verdict::Value(_) | Verdict::Unchanged => Ok(Some(original.clone())),
-            Verdict::Keyed(value, keys) => Ok(Verdict::Value(value).apply(original)?.map(|mut record| {
-                record.headers.extend(
-                    keys.into_iter().map(|(name, key)| (format!("weir.key.{name}"), Some(key.into()))),
-                );
-                record
-            })),
-            Verdict::Dropped => Ok(None),
-            Verdict::Failed(reason) => Err(RowError(reason)),
-        }
-    }
 }
 
 pub struct Transform {
@@ -129,8 +104,7 @@ impl Returned {
             (name, key.as_str().map_or_else(|| key.to_string(), str::to_owned))
         };
         match (self.result.as_str(), self.kafka_record_value.or(self.data).map(|it| STANDARD.decode(it))) {
-            ("Ok", Some(Ok(value))) if keys.is_empty() => Verdict::Value(value.into()),
-            ("Ok", Some(Ok(value))) => Verdict::Keyed(value.into(), keys.into_iter().map(text).collect()),
+            ("Ok", Some(Ok(value))) => Verdict::Value(value.into(), keys.into_iter().map(text).collect()),
             ("Ok", _) => failed("has returned Ok without data in base64"),
             ("Dropped", _) => Verdict::Dropped,
             ("ProcessingFailed", _) => failed("has returned ProcessingFailed"),
@@ -330,7 +304,8 @@ mod tests {
         ]});
         let verdicts: Vec<_> =
             read_verdicts(body.to_string().as_bytes(), true).unwrap().into_values().collect();
-        assert_eq!(verdicts[..3], [Verdict::Value("k".into()), Verdict::Value("k".into()), Verdict::Dropped]);
+        let value = Verdict::Value("k".into(), BTreeMap::new());
+        assert_eq!(verdicts[..3], [value.clone(), value, Verdict::Dropped]);
         assert_eq!(verdicts.iter().filter(|it| matches!(it, Verdict::Failed(_))).count(), 4);
         assert!(read_verdicts(b"null", true).is_err());
     }

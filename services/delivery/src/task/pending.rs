@@ -81,17 +81,27 @@ impl Pending {
     /// A record for which the transform has failed keeps its place, without its key and value.
     pub(super) fn apply_verdicts(&mut self, mut verdict_of: impl FnMut(&Record) -> Verdict) {
         for original in std::mem::take(&mut self.records) {
-            let (record, failure) = match verdict_of(&original).apply(&original) {
-                Ok(Some(record)) => (record, None),
-                Err(reason) => (Record { key: None, value: None, ..original.clone() }, Some(reason.0)),
-                Ok(None) => {
-                    self.dropped += 1;
-                    self.transformed.insert(place_of(&original), Transformed { original, failure: None });
-                    continue;
+            let mut failure = None;
+            match verdict_of(&original) {
+                Verdict::Value(value, keys) => {
+                    let mut record = Record { value: Some(value), ..original.clone() };
+                    if record.value != original.value {
+                        // That header names the schema of the former value.
+                        record.headers.retain(|(key, _)| key != schemas::framing::VALUE_HEADER);
+                    }
+                    let header =
+                        |(name, key): (String, String)| (format!("weir.key.{name}"), Some(key.into()));
+                    record.headers.extend(keys.into_iter().map(header));
+                    self.records.push(record);
                 }
-            };
-            self.transformed.insert(place_of(&record), Transformed { original, failure });
-            self.records.push(record);
+                Verdict::Unchanged => self.records.push(original.clone()),
+                Verdict::Dropped => self.dropped += 1,
+                Verdict::Failed(reason) => {
+                    self.records.push(Record { key: None, value: None, ..original.clone() });
+                    failure = Some(reason);
+                }
+            }
+            self.transformed.insert(place_of(&original), Transformed { original, failure });
         }
     }
 

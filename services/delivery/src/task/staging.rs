@@ -34,8 +34,8 @@ pub(super) type Verdicts = BTreeMap<(i32, i64), VecDeque<Verdict>>;
 pub(super) fn encode(record: &Record, verdict: &Verdict, out: &mut Vec<u8>) {
     let keyed;
     let (kind, content): (u8, &[u8]) = match verdict {
-        Verdict::Value(value) => (0, value),
-        Verdict::Keyed(value, keys) => {
+        Verdict::Value(value, keys) if keys.is_empty() => (0, value),
+        Verdict::Value(value, keys) => {
             keyed = [serde_json::json!(keys).to_string().as_bytes(), b"\n", value].concat();
             (4, &keyed)
         }
@@ -56,12 +56,12 @@ pub(super) fn decode(mut bytes: Bytes) -> Verdicts {
         let (kind, length) = (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()? as usize);
         let content = (length <= bytes.len()).then(|| bytes.split_to(length))?;
         let verdict = match kind {
-            0 => Verdict::Value(content),
+            0 => Verdict::Value(content, BTreeMap::new()),
             1 => Verdict::Unchanged,
             2 => Verdict::Dropped,
             4 => {
                 let end = content.iter().position(|byte| *byte == b'\n')?;
-                Verdict::Keyed(content.slice(end + 1..), serde_json::from_slice(&content[..end]).ok()?)
+                Verdict::Value(content.slice(end + 1..), serde_json::from_slice(&content[..end]).ok()?)
             }
             _ => Verdict::Failed(String::from_utf8_lossy(&content).into_owned()),
         };
