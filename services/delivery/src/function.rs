@@ -101,6 +101,7 @@ pub struct Output {
 }
 
 /// A handler with the settings for calling it with the records of one topic.
+#[derive(Clone)]
 pub struct Function {
     pub(crate) client: Client,
     definition: Definition,
@@ -112,23 +113,28 @@ pub struct Function {
     repeated_calls: Arc<Semaphore>,
     failures: Arc<FailureStore>,
     registry: Option<Arc<dyn SchemaSource>>,
-    schemas: Mutex<Schemas>,
-    has_unfiltered_records: AtomicBool,
-    /// The calls since `take_activity`.
-    activity: Mutex<Activity>,
     /// Set for `aws:kinesis`.
-    stream: Option<Stream>,
-    /// The consumer group that has the offsets, unless the cluster runs the function.
-    group: OnceLock<String>,
+    stream: Option<Arc<Stream>>,
+    state: Arc<TopicState>,
     pub(crate) output: Option<Arc<Writer>>,
     /// Whether the runner writes the output, together with the offsets.
     pub(crate) is_transactional: bool,
 }
 
-fn stream_of(topic: &str, mapping: &Mapping) -> Option<Stream> {
+#[derive(Default)]
+struct TopicState {
+    schemas: Mutex<Schemas>,
+    has_unfiltered_records: AtomicBool,
+    /// The work since `take_activity`.
+    activity: Mutex<Activity>,
+    /// The consumer group that has the offsets, unless the cluster runs the function.
+    group: OnceLock<String>,
+}
+
+fn stream_of(topic: &str, mapping: &Mapping) -> Option<Arc<Stream>> {
     (mapping.source == EventSource::Kinesis).then(|| {
         let default = || event::arn("kinesis", &format!("stream/{topic}"));
-        Stream::new(topic, mapping.source_arn_or(default))
+        Arc::new(Stream::new(topic, mapping.source_arn_or(default)))
     })
 }
 
@@ -176,11 +182,8 @@ impl Function {
             handler: handler.into(),
             failures: Arc::new(failures),
             registry: None,
-            schemas: Mutex::default(),
-            has_unfiltered_records: AtomicBool::new(false),
-            activity: Mutex::default(),
             stream,
-            group: OnceLock::new(),
+            state: Arc::default(),
             output: None,
             is_transactional: false,
         })
@@ -188,25 +191,10 @@ impl Function {
 
     /// All topics share the handler and the limit of concurrent calls.
     pub fn for_topic(&self, topic: &str) -> Function {
-        let mut definition = self.definition.clone();
-        definition.topic = topic.to_owned();
-        Function {
-            client: self.client.clone(),
-            definition,
-            mapping: Arc::clone(&self.mapping),
-            handler: Arc::clone(&self.handler),
-            calls: Arc::clone(&self.calls),
-            repeated_calls: Arc::clone(&self.repeated_calls),
-            failures: Arc::clone(&self.failures),
-            registry: self.registry.clone(),
-            schemas: Mutex::default(),
-            has_unfiltered_records: AtomicBool::new(false),
-            activity: Mutex::default(),
-            stream: stream_of(topic, &self.mapping),
-            group: OnceLock::new(),
-            output: self.output.clone(),
-            is_transactional: self.is_transactional,
-        }
+        let stream = stream_of(topic, &self.mapping);
+        let mut own = Function { stream, state: Arc::default(), ..self.clone() };
+        own.definition.topic = topic.to_owned();
+        own
     }
 
     /// Events name the brokers that this client knows, so it must be the one that reads the topic.
@@ -231,11 +219,16 @@ impl Function {
     }
 
     pub(crate) fn take_activity(&self) -> Activity {
-        std::mem::take(&mut *self.activity.lock())
+        std::mem::take(&mut *self.state.activity.lock())
+    }
+
+    pub(crate) fn add_activity(&self, more: Activity) {
+        let mut activity = self.state.activity.lock();
+        *activity = std::mem::take(&mut *activity).plus(more);
     }
 
     fn count_call(&self, error: Option<&str>) {
-        let mut activity = self.activity.lock();
+        let mut activity = self.state.activity.lock();
         activity.calls += 1;
         if let Some(error) = error {
             activity.failed_calls += 1;
@@ -255,10 +248,10 @@ impl Function {
 
     /// With `decode`, the pass applies the filter instead, because that needs the registry.
     pub(crate) fn is_wanted(&self, record: &Record) -> bool {
-        if !self.has_unfiltered_records.load(Ordering::Relaxed)
+        if !self.state.has_unfiltered_records.load(Ordering::Relaxed)
             && let Some(warning) = self.filter_warning(record)
         {
-            self.has_unfiltered_records.store(true, Ordering::Relaxed);
+            self.state.has_unfiltered_records.store(true, Ordering::Relaxed);
             tracing::warn!(function = self.definition.name, topic = self.definition.topic, "{warning}");
         }
         self.mapping.decodes() || self.mapping.filter.passes(&self.definition.topic, record)
@@ -271,7 +264,7 @@ impl Function {
     /// Fails if the events cannot be used in such a group.
     pub fn join(&self, group: &Group<'_>) -> Result<(), TaskError> {
         match group {
-            Group::Consumer(name) if self.output.is_none() => drop(self.group.set((*name).to_owned())),
+            Group::Consumer(name) if self.output.is_none() => drop(self.state.group.set((*name).to_owned())),
             _ if self.stream.is_some() => {
                 return Err(TaskError::Stopped(
                     "aws:kinesis events cannot have --output-topic or --share".to_owned(),

@@ -60,13 +60,13 @@ pub(super) fn event_bytes_max(record: &Record, view: &View) -> usize {
 
 impl Function {
     async fn schema(&self, part: Part, id: SchemaId) -> Result<Arc<Schema>, LoadError> {
-        if let Some(schema) = self.schemas.lock().get(&(part, id)) {
+        if let Some(schema) = self.state.schemas.lock().get(&(part, id)) {
             return Ok(Arc::clone(schema));
         }
         let source = self.registry.as_ref().expect("a function that decodes has a registry");
         let schema =
             Arc::new(source.schema(id, &format!("{}-{}", self.definition.topic, name_of(part))).await?);
-        let mut cache = self.schemas.lock();
+        let mut cache = self.state.schemas.lock();
         if cache.len() == SCHEMAS_MAX {
             cache.pop_first();
         }

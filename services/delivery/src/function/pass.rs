@@ -262,7 +262,7 @@ impl Run {
     async fn wait_for_parents(&mut self, records: &[Record]) -> Result<usize, Stopped> {
         let function = Arc::clone(&self.function);
         let Some(stream) = &function.stream else { return Ok(records.len()) };
-        let group = function.group.get().cloned().unwrap_or_else(|| function.definition.group());
+        let group = function.state.group.get().cloned().unwrap_or_else(|| function.definition.group());
         loop {
             let ready = stream.ready_count(&function.client.cluster, &group, records).await;
             self.progress.lock()[self.index].waits_for_parents = matches!(ready, Ok(0));

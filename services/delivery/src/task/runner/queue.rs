@@ -20,7 +20,6 @@ use tokio::sync::watch;
 use wire::client::NamedPartition;
 
 use self::delivery_limit::DeliveryLimit;
-use self::report::Report;
 use super::Runner;
 use crate::background::Background;
 use crate::batch::Record;
@@ -50,11 +49,9 @@ struct Queue {
     work: FuturesUnordered<Background<(u64, Result<Outcome, Stopped>)>>,
     renewed_at: Instant,
     limit: DeliveryLimit,
-    /// The records since the last report.
-    unreported: Activity,
     reported_at: Option<Instant>,
-    /// The running report. It returns the counts that it could not store.
-    report: Option<Background<Activity>>,
+    /// The running report. It gives the counts that it cannot store back to the function.
+    report: Option<Background<()>>,
 }
 
 impl Runner {
@@ -78,7 +75,6 @@ impl Runner {
             last_serial: 0,
             work: FuturesUnordered::new(),
             limit: DeliveryLimit::default(),
-            unreported: Activity::default(),
             reported_at: None,
             report: None,
         };
@@ -139,9 +135,7 @@ impl Queue {
             self.finish(done);
         }
         self.accept_finished();
-        if let Some(unstored) = self.report.as_mut().and_then(FutureExt::now_or_never) {
-            self.end_report(unstored);
-        }
+        self.report.take_if(|report| report.now_or_never().is_some());
         let is_due = self.reported_at.is_none_or(|at| self.runner.now() >= at + REPORT_INTERVAL);
         if is_due && self.report.is_none() {
             self.start_report();
@@ -163,16 +157,17 @@ impl Queue {
                 errors.insert(partition.1, (offset, ledger::short_error(&error)));
             }
         }
-        let mut activity = std::mem::take(&mut self.unreported).plus(self.function.take_activity());
+        let mut activity = self.function.take_activity();
         if self.reported_at.is_some() && errors.is_empty() && activity == Activity::default() {
             return;
         }
         activity.name.clone_from(&self.runner.task.definition.name);
         let kafka = &self.runner.task.kafka;
-        let report = Report { topic_id, errors, activity: activity.clone() };
+        let store =
+            report::store(kafka.clone(), self.runner.input.clone(), topic_id, errors, activity.clone());
+        let function = Arc::clone(&self.function);
         // If the user lacks the permission, the log still has the errors.
-        let store = report.store(kafka.clone(), self.runner.input.clone());
-        let work = store.map(|result| result.map_or(activity, |()| Activity::default()));
+        let work = store.map(move |result| result.unwrap_or_else(|_| function.add_activity(activity)));
         self.report = Some(Background::spawn(&kafka.host, "function report", Box::pin(work)));
         self.reported_at = Some(self.runner.now());
     }
@@ -180,13 +175,7 @@ impl Queue {
     async fn await_report(&mut self) {
         let Some(report) = self.report.take() else { return };
         // Cancellation is safe: it only loses counts.
-        let unstored = self.runner.task.kafka.host.clock().timeout(REPORT_INTERVAL, report).await;
-        self.end_report(unstored.unwrap_or_default());
-    }
-
-    fn end_report(&mut self, unstored: Activity) {
-        self.report = None;
-        self.unreported = unstored.plus(std::mem::take(&mut self.unreported));
+        let _ = self.runner.task.kafka.host.clock().timeout(REPORT_INTERVAL, report).await;
     }
 
     fn stop_passes(&self) {
@@ -200,7 +189,7 @@ impl Queue {
             let record = Record::new(partition.1, acquired.record, acquired.timestamp_type, |field| field);
             if !self.function.is_wanted(&record) {
                 self.consumer.acknowledge(&partition, record.offset, Acknowledgement::Accept);
-                self.unreported.records += 1;
+                self.function.add_activity(Activity { records: 1, ..Activity::default() });
             } else if acquired.delivery_count >= self.limit.count() {
                 last.push_back(record);
             } else {
@@ -238,8 +227,9 @@ impl Queue {
         self.accept_finished();
         self.held.remove(&serial);
         if let Ok(Outcome { records, given_up, .. }) = result {
-            self.unreported.records += records as u64;
-            self.unreported.given_up += given_up as u64;
+            let activity =
+                Activity { records: records as u64, given_up: given_up as u64, ..Activity::default() };
+            self.function.add_activity(activity);
             self.runner.note_delivered(records, given_up);
         }
     }

@@ -11,28 +11,25 @@ use wire::client::ClusterError;
 
 use crate::task::ledger::Input;
 
-pub(super) struct Report {
-    pub(super) topic_id: Uuid,
-    /// By partition, with the offset of the failing batch.
-    pub(super) errors: BTreeMap<i32, (i64, String)>,
-    /// Since the previous report. Partition 0 has the sum.
-    pub(super) activity: Activity,
-}
-
-impl Report {
-    pub(super) async fn store(self, kafka: Connections, input: Input) -> Result<(), ClusterError> {
-        let topic = Str::from(input.topic);
-        let mut entries = stored::read(&kafka.cluster, &input.group, true).await?;
-        entries.retain(|(own, index), _| *own == topic && *index == 0);
-        let sum = &mut entries.entry((topic.clone(), 0)).or_default().function;
-        *sum = Some(self.activity.plus(sum.take().unwrap_or_default()));
-        for (index, (offset, error)) in self.errors {
-            let entry = entries.entry((topic.clone(), index)).or_default();
-            entry.failing_offset = Some(offset);
-            entry.function_error = Some(error);
-        }
-        let positions: Positions =
-            entries.into_iter().map(|(partition, entry)| (partition, entry.with_offset(-1))).collect();
-        commit_before_joining(&kafka, &stored::group_for_share(&input.group), self.topic_id, &positions).await
+/// `errors` are by partition, with the offset of the failing batch. Partition 0 has the sum of all `activity`.
+pub(super) async fn store(
+    kafka: Connections,
+    input: Input,
+    topic_id: Uuid,
+    errors: BTreeMap<i32, (i64, String)>,
+    activity: Activity,
+) -> Result<(), ClusterError> {
+    let topic = Str::from(input.topic);
+    let mut entries = stored::read(&kafka.cluster, &input.group, true).await?;
+    entries.retain(|(own, index), _| *own == topic && *index == 0);
+    let sum = &mut entries.entry((topic.clone(), 0)).or_default().function;
+    *sum = Some(activity.plus(sum.take().unwrap_or_default()));
+    for (index, (offset, error)) in errors {
+        let entry = entries.entry((topic.clone(), index)).or_default();
+        entry.failing_offset = Some(offset);
+        entry.function_error = Some(error);
     }
+    let positions: Positions =
+        entries.into_iter().map(|(partition, entry)| (partition, entry.with_offset(-1))).collect();
+    commit_before_joining(&kafka, &stored::group_for_share(&input.group), topic_id, &positions).await
 }
