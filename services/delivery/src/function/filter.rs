@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use self::rule::Rule;
 use super::event::timestamp_type;
+use super::mapping::EventSource;
 use crate::batch::Record;
 
 const PATTERNS_MAX: usize = 10;
@@ -72,14 +73,10 @@ pub enum FilterError {
 
 impl Filter {
     /// Reads a pattern, AWS's `FilterCriteria`, or a list of either.
-    pub(super) fn parse(text: &str) -> Result<Filter, FilterError> {
+    pub(super) fn parse(text: &str, source: EventSource) -> Result<Filter, FilterError> {
+        let known: &[&str] = if source == EventSource::Kinesis { &STREAM_FIELDS } else { &FIELDS };
         let mut filter = Filter(Vec::new());
-        filter.add(&text.into(), &FIELDS).map(|()| filter)
-    }
-
-    pub(super) fn parse_for_stream(text: &str) -> Result<Filter, FilterError> {
-        let mut filter = Filter(Vec::new());
-        filter.add(&text.into(), &STREAM_FIELDS).map(|()| filter)
+        filter.add(&text.into(), known).map(|()| filter)
     }
 
     fn add(&mut self, json: &Value, known: &[&str]) -> Result<(), FilterError> {
@@ -256,9 +253,13 @@ impl Expectation {
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> Result<Filter, FilterError> {
+        Filter::parse(text, EventSource::Msk)
+    }
+
     fn passes(filter: &str, value: &[u8]) -> bool {
         let record = Record { partition: 2, value: Some(value.to_vec().into()), ..Record::default() };
-        Filter::parse(filter).unwrap().passes("t", &record)
+        parse(filter).unwrap().passes("t", &record)
     }
 
     #[test]
@@ -302,7 +303,7 @@ mod tests {
             assert!(!passes(filter, br#"{"ab.c":1,"a.d":2}"#), "{filter}");
         }
         assert!(!passes(r#"{"value":{"a":{"b":[{"exists":false}]}}}"#, br#"{"a":{},"a.b":1}"#));
-        assert!(Filter::parse(&format!(r#"{{"value{}":[1]}}"#, ".".repeat(4000))).is_err());
+        assert!(parse(&format!(r#"{{"value{}":[1]}}"#, ".".repeat(4000))).is_err());
     }
 
     #[test]
@@ -324,7 +325,7 @@ mod tests {
             passes(r#"{"value":["a"],"partition":[2]}"#, b"\xff")
                 && !passes(r#"{"value":["a"],"partition":[3]}"#, b"\xff")
         );
-        assert!(Filter::parse(r#"{"value":[null]}"#).unwrap().passes("t", &Record::default()));
+        assert!(parse(r#"{"value":[null]}"#).unwrap().passes("t", &Record::default()));
         let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
         assert!(!passes(r#"{"value":{"a":[1]}}"#, deep.as_bytes()));
     }
@@ -334,6 +335,6 @@ mod tests {
         let invalid = r#"{} {"data":["a"]} {"value":"a"} {"value":[]} {"value":[{"wildcard":"**"}]} {"topic":{"a":[1]}}
             {"value":[{"numeric":[">"]}]} {"value":[[1]]} {"$or":[{"a":[1]}]} {"value":[{"prefix":1}]}
             {"value":[{"cidr":"10.0.0.0/33"}]} {"value":[{"cidr":"*"}]} {"topic.a":[1]}"#;
-        invalid.split_whitespace().for_each(|text| assert!(Filter::parse(text).is_err(), "{text}"));
+        invalid.split_whitespace().for_each(|text| assert!(parse(text).is_err(), "{text}"));
     }
 }

@@ -81,15 +81,13 @@ impl Mapping {
         options.remove_if(RETRIES.name, "-1");
         options.remove_if(RECORD_AGE_MAX.name, "-1");
         let source = options.get(&EVENT_SOURCE)?;
-        let parse_filter =
-            if source == EventSource::Kinesis { Filter::parse_for_stream } else { Filter::parse };
         let has_format = options.contains(DECODE_FORMAT.name);
         let mapping = Mapping {
             batch_size: options.get(&BATCH_SIZE)? as usize,
             window: options.get(&WINDOW)?,
             parallel: options.get(&PARALLEL)? as usize,
             concurrency: options.find(&CONCURRENCY)?.unwrap_or(concurrency) as usize,
-            filter: parse_filter(&options.get(&FILTER)?)?,
+            filter: Filter::parse(&options.get(&FILTER)?, source)?,
             retries: options.find(&RETRIES)?,
             record_age_max: options.find(&RECORD_AGE_MAX)?,
             bisects: options.get(&BISECT)?,

@@ -12,14 +12,11 @@ type Comparison = (fn(Ordering) -> bool, Number);
 
 pub(super) enum Rule {
     Equals(Value),
+    /// The pattern is in lower case if it `ignores_case`.
     Text {
-        /// Gets the record's text and `part`.
-        test: fn(&str, &str) -> bool,
-        /// In lower case if it `ignores_case`.
-        part: String,
+        pattern: Wildcard,
         ignores_case: bool,
     },
-    Wildcard(Wildcard),
     Network(HostPattern),
     Numeric(Vec<Comparison>),
     AnythingBut(Vec<Rule>),
@@ -42,22 +39,19 @@ fn literal(json: &Value) -> Option<Rule> {
 
 fn text(name: &str, operand: &Value) -> Option<Rule> {
     const IGNORE_CASE: &str = "equals-ignore-case";
-    let test: fn(&str, &str) -> bool = match name {
-        "wildcard" => return Wildcard::parse(operand.as_str()?).map(Rule::Wildcard),
-        "prefix" => |text, part| text.starts_with(part),
-        "suffix" => |text, part| text.ends_with(part),
-        IGNORE_CASE => |text, part| text == part,
-        _ => return None,
-    };
     let (part, ignores_case) = match operator(operand) {
-        Some((IGNORE_CASE, inner)) => (inner.as_str()?, true),
+        Some((IGNORE_CASE, inner)) if name != "wildcard" => (inner.as_str()?, true),
         _ => (operand.as_str()?, name == IGNORE_CASE),
     };
-    Some(Rule::Text {
-        test,
-        part: if ignores_case { part.to_lowercase() } else { part.to_owned() },
-        ignores_case,
-    })
+    let part = if ignores_case { part.to_lowercase() } else { part.to_owned() };
+    let pattern = match name {
+        "wildcard" => Wildcard::parse(&part)?,
+        "prefix" => Wildcard(vec![part, String::new()]),
+        "suffix" => Wildcard(vec![String::new(), part]),
+        IGNORE_CASE => Wildcard(vec![part]),
+        _ => return None,
+    };
+    Some(Rule::Text { pattern, ignores_case })
 }
 
 fn comparison(pair: &[Value]) -> Option<Comparison> {
@@ -111,11 +105,10 @@ impl Rule {
                 compare(left, right) == Some(Ordering::Equal)
             }
             (Rule::Equals(value), _) => Some(value) == leaf,
-            (Rule::Text { test, part, ignores_case: true }, Some(Value::String(text))) => {
-                test(&text.to_lowercase(), part)
+            (Rule::Text { pattern, ignores_case: true }, Some(Value::String(text))) => {
+                pattern.matches(&text.to_lowercase())
             }
-            (Rule::Text { test, part, .. }, Some(Value::String(text))) => test(text, part),
-            (Rule::Wildcard(wildcard), Some(Value::String(text))) => wildcard.matches(text),
+            (Rule::Text { pattern, .. }, Some(Value::String(text))) => pattern.matches(text),
             (Rule::Network(network), Some(Value::String(text))) => {
                 text.parse().is_ok_and(|it| network.holds(it))
             }

@@ -1,7 +1,7 @@
-//! The operator `wildcard`, in which `*` stands for any text.
+//! A pattern in which `*` stands for any text. The operators for prefixes, suffixes and equal texts are such patterns too.
 
 /// The texts before, between and after the stars.
-pub(super) struct Wildcard(Vec<String>);
+pub(super) struct Wildcard(pub(super) Vec<String>);
 
 impl Wildcard {
     /// As on AWS, `**` is invalid, and a backslash must precede a star or a backslash.
