@@ -11,10 +11,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use percent_encoding::percent_decode;
 use web::UrlParts;
+use wire::Principal;
 
 use self::limits::Access;
-pub(crate) use self::limits::for_grant;
-pub use self::limits::for_user;
 
 const SETTING: &str = "weir.delivery.allowed.destinations";
 /// The entry that allows every server on a loopback address, on any port.
@@ -101,13 +100,24 @@ pub struct AllowedDestinations {
 }
 
 impl AllowedDestinations {
-    /// Each entry is a URL prefix or [`LOOPBACK`]. A limited entry allows nothing unless [`for_user`] has resolved it.
+    /// Each entry is a URL prefix or [`LOOPBACK`]. A limited entry allows nothing.
     pub fn parse(entries: &[&str]) -> Result<AllowedDestinations, AllowError> {
+        AllowedDestinations::parse_for(entries, None, None)
+    }
+
+    /// The list as it applies to a delivery with this owner and these granted credentials.
+    pub(crate) fn parse_for(
+        entries: &[impl AsRef<str>],
+        owner: Option<&Principal>,
+        grant: Option<&str>,
+    ) -> Result<AllowedDestinations, AllowError> {
         let mut allowed = AllowedDestinations::default();
         let mut loopback = None;
-        for (at, entry) in entries.iter().enumerate().filter(|(_, entry)| !entry.trim().is_empty()) {
+        for (at, entry) in
+            entries.iter().map(AsRef::as_ref).enumerate().filter(|(_, it)| !it.trim().is_empty())
+        {
             let invalid = |why| AllowError::Entry { number: at + 1, why };
-            let (prefix, access) = limits::parse(entry).map_err(invalid)?;
+            let (prefix, access) = limits::parse(entry, owner, grant).map_err(invalid)?;
             if prefix == LOOPBACK {
                 loopback = loopback.max(Some(access));
                 continue;

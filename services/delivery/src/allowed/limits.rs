@@ -9,8 +9,8 @@ use super::{AllowError, Url, UrlError, decoded, matches_name};
 
 const USERS: &str = " users=";
 const CREDENTIALS: &str = " credentials=";
-/// Replaces the names of a limit that the delivery meets.
-const MET: &str = "*";
+/// Only for users. `credentials=*` is not valid, because an operator could take it for "any grant".
+const ALL: &str = "*";
 
 /// Among entries with the same prefix, the last variant decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,47 +26,34 @@ fn until_limit(text: &str) -> &str {
     &text[..[USERS, CREDENTIALS].iter().filter_map(|it| text.find(it)).min().unwrap_or(text.len())]
 }
 
-fn names<'a>(entry: &'a str, limit: &str) -> Option<&'a str> {
-    entry.split_once(limit).map(|(_, rest)| until_limit(rest))
-}
-
-fn resolve(entry: &str, limit: &str, is_own: impl Fn(&str) -> bool) -> String {
-    match names(entry, limit).filter(|names| names.split(';').map(str::trim).any(&is_own)) {
-        Some(names) => entry.replacen(&format!("{limit}{names}"), &format!("{limit}{MET}"), 1),
-        None => entry.to_owned(),
-    }
-}
-
-/// The operator's list as it applies to the deliveries of this owner.
-pub fn for_user(entries: &[String], owner: &Principal) -> Vec<String> {
-    let is_owner = |name: &str| name == "User:*" || owner.is(&percent_decode_str(name).decode_utf8_lossy());
-    entries.iter().map(|entry| resolve(entry, USERS, is_owner)).collect()
-}
-
-pub(crate) fn for_grant(entries: &[&str], grant: &str) -> Vec<String> {
-    // `credentials=*` is not valid, because an operator could take it for "any grant".
-    let resolved = entries.iter().map(|entry| resolve(entry, CREDENTIALS, |name| name == grant));
-    resolved
-        .map(|entry| entry.replacen(&format!("{CREDENTIALS}{MET}"), &format!("{USERS}{MET}"), 1))
-        .collect()
-}
-
-/// The prefix of an entry, and who may use it.
-pub(super) fn parse(entry: &str) -> Result<(&str, Access), UrlError> {
+/// The prefix of an entry, and whether a delivery with this owner and these granted credentials may use it.
+pub(super) fn parse<'a>(
+    entry: &'a str,
+    owner: Option<&Principal>,
+    grant: Option<&str>,
+) -> Result<(&'a str, Access), UrlError> {
     let prefix = until_limit(entry).trim();
-    let listed = |limit: &'static str| {
-        entry.split(limit).skip(1).flat_map(|it| until_limit(it).split(';')).map(str::trim)
-    };
+    let lists =
+        |limit: &'static str| entry.split(limit).skip(1).map(|it| until_limit(it).split(';').map(str::trim));
     // A misspelled limit would leave its prefix open.
     let lowercase = prefix.to_ascii_lowercase();
     let is_limit = |word: &str| ["user", "credential", "grant"].iter().any(|it| word.starts_with(it));
     if prefix.contains('=') && lowercase.split([' ', ';']).skip(1).any(is_limit)
-        || listed(USERS).any(|name| name != MET && Principal::parse(name).is_none())
-        || listed(CREDENTIALS).any(|name| metadata::deliveries::check_name(name).is_err())
+        || lists(USERS).flatten().any(|name| name != ALL && Principal::parse(name).is_none())
+        || lists(CREDENTIALS).flatten().any(|name| metadata::deliveries::check_name(name).is_err())
     {
         return Err(UrlError::Limit);
     }
-    let access = match listed(USERS).chain(listed(CREDENTIALS)).map(|name| name == MET).min() {
+    let is_owner = |name: &str| {
+        owner.is_some_and(|owner| name == "User:*" || owner.is(&percent_decode_str(name).decode_utf8_lossy()))
+    };
+    // No delivery meets the names of a limit that the entry repeats.
+    let users = lists(USERS)
+        .enumerate()
+        .map(|(at, mut names)| names.clone().all(|it| it == ALL) || at == 0 && names.any(is_owner));
+    let grants =
+        lists(CREDENTIALS).enumerate().map(|(at, mut names)| at == 0 && names.any(|it| Some(it) == grant));
+    let access = match users.chain(grants).min() {
         None => Access::Open,
         Some(false) => Access::Reserved,
         Some(true) => Access::Permitted,

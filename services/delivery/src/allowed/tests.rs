@@ -110,9 +110,7 @@ fn an_endpoint_with_a_path_must_equal_an_entry() {
 }
 
 fn list_of(user: &str, entries: &[&str]) -> AllowedDestinations {
-    let entries: Vec<_> = entries.iter().map(ToString::to_string).collect();
-    let entries = for_user(&entries, &wire::Principal::parse(user).unwrap());
-    AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>()).unwrap()
+    AllowedDestinations::parse_for(entries, wire::Principal::parse(user).as_ref(), None).unwrap()
 }
 
 #[test]
@@ -168,5 +166,28 @@ fn a_misspelled_limit_is_an_error() {
         ["users=", "users=bob", "user=User:bob", "Users=User:bob", "users = User:bob", "credentials="]
     {
         assert!(AllowedDestinations::parse(&[&format!("s3://lake/b {limit}")]).is_err(), "{limit}");
+    }
+}
+
+#[test]
+fn a_delivery_must_meet_each_limit_of_an_entry() {
+    let owner = wire::Principal::parse("User:b");
+    for (limits, expected) in [
+        ("users=*", [true, true]),
+        ("users=User:*", [true, true]),
+        ("users=*;User:a", [false, false]),
+        ("credentials=f;g", [false, true]),
+        ("credentials=g users=User:b", [false, true]),
+        ("users=User:a credentials=g", [false, false]),
+        ("users=User:a users=User:b", [false, false]),
+        ("users=User:b users=User:a", [false, false]),
+    ] {
+        let list =
+            |grant| AllowedDestinations::parse_for(&[format!("s3://a {limits}")], owner.as_ref(), grant);
+        assert_eq!(
+            [None, Some("g")].map(|it| list(it).unwrap().check("s3://a").is_ok()),
+            expected,
+            "{limits}"
+        );
     }
 }

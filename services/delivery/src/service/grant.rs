@@ -8,7 +8,7 @@ use wire::Principal;
 use wire::client::{AwsCredentialSource, IamOptions};
 
 use super::Equipment;
-use crate::allowed::{AllowError, AllowedDestinations, for_grant};
+use crate::allowed::{AllowError, AllowedDestinations};
 use crate::destination::Pools;
 use crate::identity::GrantedIdentity;
 
@@ -30,10 +30,12 @@ const ROLE_SETTINGS: [(&str, &str); 6] = [
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Grant {
     pub(super) name: String,
+    /// The user for whom the file was read.
+    owner: Principal,
     /// Empty without a role.
     role: IamOptions,
     /// The only URL prefixes that the delivery can reach.
-    pub(super) destinations: Vec<String>,
+    destinations: Vec<String>,
     /// Object stores and catalogs get the credentials of the process.
     pub(super) has_node_credentials: bool,
     /// They replace those of the delivery.
@@ -121,6 +123,7 @@ impl Grant {
         let role = take_role(&mut settings, has_node_credentials)?;
         let grant = Grant {
             name: name.to_owned(),
+            owner: owner.clone(),
             role,
             destinations: destinations.collect(),
             has_node_credentials,
@@ -134,11 +137,9 @@ impl Grant {
     }
 
     /// Fails if the grant reaches beyond the operator's list.
-    pub(super) fn allowed(&self, of_operator: &[&str]) -> Result<AllowedDestinations, GrantError> {
-        let entries = for_grant(of_operator, &self.name);
-        let outer = AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>())?;
-        let own =
-            AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())?;
+    pub(super) fn allowed(&self, of_operator: &[impl AsRef<str>]) -> Result<AllowedDestinations, GrantError> {
+        let outer = AllowedDestinations::parse_for(of_operator, Some(&self.owner), Some(&self.name))?;
+        let own = AllowedDestinations::parse_for(&self.destinations, None, None)?;
         let endpoints = ENDPOINTS.iter().filter_map(|name| self.settings.get(*name)).map(String::as_str);
         own.of_grant(outer, endpoints).map_err(GrantError::NotAllowed)
     }

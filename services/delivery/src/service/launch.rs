@@ -18,7 +18,7 @@ use super::grant::{Grant, GrantError};
 use super::messages::{Audit, Check, Needs};
 use super::refusal::refused_resource;
 use super::schema_sources;
-use crate::allowed::{AllowError, AllowedDestinations, for_user};
+use crate::allowed::{AllowError, AllowedDestinations};
 use crate::definition::{CREDENTIALS, Definition};
 use crate::destination::{Context, Pools, StoreError};
 use crate::function::{self, transform::Transform};
@@ -129,14 +129,12 @@ impl Launch {
         let settings = delivery.values.iter().filter(|(name, _)| !STATE.contains(&name.as_str()));
         let settings = settings.map(|(name, value)| (name.to_string(), value.to_string())).collect_map();
         let mut definition = Definition::parse(&delivery.name, &settings)?;
-        let allowed = for_user(allowed, &principal);
-        let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
         let (allowed, grant) = match definition.options.find(&CREDENTIALS)? {
-            None => (AllowedDestinations::parse(&allowed)?, None),
+            None => (AllowedDestinations::parse_for(allowed, Some(&principal), None)?, None),
             Some(name) => {
                 let grant = Grant::read(equipment, &name, &principal).await?;
                 definition.options.replace(&grant.settings)?;
-                (grant.allowed(&allowed)?, Some(grant))
+                (grant.allowed(allowed)?, Some(grant))
             }
         };
         let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
