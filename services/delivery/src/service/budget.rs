@@ -147,10 +147,6 @@ pub struct Held {
 }
 
 impl Held {
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// False if there is no room. Shrinking always succeeds.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
         self.attempt(bytes, false)
@@ -163,12 +159,13 @@ impl Held {
             return;
         }
         let mut changes = self.share.accounts.subscribe();
-        let wait = Wait::begin(&self.share);
+        self.share.accounts.send_modify(|accounts| accounts.get_mut(self.share.id).waits += 1);
+        let mut wait = Wait(Some(Arc::clone(&self.share)));
         while !self.attempt(bytes, true) {
             // The share has a sender, so this cannot fail.
             let _ = changes.changed().await;
         }
-        wait.end();
+        wait.0.take();
     }
 
     /// A success ends the wait under the same lock, so that only one task at a time exceeds the limits.
@@ -200,26 +197,12 @@ impl Drop for Held {
 }
 
 /// Ends the wait of a `resize` that is cancelled.
-struct Wait {
-    share: Arc<Share>,
-    has_ended: bool,
-}
-
-impl Wait {
-    fn begin(share: &Arc<Share>) -> Wait {
-        share.accounts.send_modify(|accounts| accounts.get_mut(share.id).waits += 1);
-        Wait { share: Arc::clone(share), has_ended: false }
-    }
-
-    fn end(mut self) {
-        self.has_ended = true;
-    }
-}
+struct Wait(Option<Arc<Share>>);
 
 impl Drop for Wait {
     fn drop(&mut self) {
-        if !self.has_ended {
-            self.share.accounts.send_modify(|accounts| accounts.get_mut(self.share.id).waits -= 1);
+        if let Some(share) = &self.0 {
+            share.accounts.send_modify(|accounts| accounts.get_mut(share.id).waits -= 1);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use admin::deliveries::{Description, Refusal, TRIAL_ROWS_MAX, TRIAL_TIME_MAX, Trial, Try, reply};
@@ -107,10 +107,15 @@ impl Dispatcher {
 
     /// Resolves when the worker of this broker may have something to do. Cancellation is safe.
     pub async fn until_needed(&self) {
+        self.until_news(Vec::new()).await;
+    }
+
+    /// Resolves when the deliveries differ from the `known` ones, or a trial waits for a worker.
+    async fn until_news(&self, known: Vec<Delivery>) {
         let mut trials = self.trials.subscribe();
         tokio::select! {
             biased;
-            () = (self.context.until_changed)(Vec::new()) => {}
+            () = (self.context.until_changed)(known) => {}
             _ = async { trials.wait_for(has_untaken).await.is_ok() } => {}
         }
     }
@@ -126,10 +131,7 @@ impl Dispatcher {
 
     /// Whether this dispatcher is active, and a task may run.
     pub fn has_tasks(&self) -> bool {
-        let Ok(facts) = self.facts() else { return false };
-        let mut board = self.board.lock_anyway();
-        board.update(&facts, self.context.host.clock().now());
-        board.has_jobs(&facts)
+        self.facts().is_ok_and(|facts| self.updated_board(&facts).has_jobs(&facts))
     }
 
     /// `is_inter_broker` describes the listener of the call.
@@ -168,6 +170,12 @@ impl Dispatcher {
             }
             Received::Registry(call) => reply(call, self.read_registry(cx, &call.path).await?),
         })
+    }
+
+    fn updated_board(&self, facts: &Facts) -> MutexGuard<'_, Board> {
+        let mut board = self.board.lock_anyway();
+        board.update(facts, self.context.host.clock().now());
+        board
     }
 
     /// Fails unless this dispatcher is active.
@@ -266,8 +274,7 @@ impl Dispatcher {
         let facts = self.facts()?;
         let clock = self.context.host.clock();
         let wanted: Vec<_> = facts.deliveries.values().filter(|it| is_wanted(&it.name)).collect();
-        let mut board = self.board.lock_anyway();
-        board.update(&facts, clock.now());
+        let mut board = self.updated_board(&facts);
         Ok(wanted.into_iter().map(|it| board.describe(it, clock.now(), clock.wall_ms())).collect())
     }
 
@@ -380,18 +387,10 @@ impl Dispatcher {
             return Ok(Orders::default());
         }
         if jobs.iter().all(|job| running.binary_search(job).is_ok()) {
-            let mut trials = self.trials.subscribe();
-            // Cancellation is safe: all three only wait.
-            tokio::select! {
-                biased;
-                _ = async { trials.wait_for(has_untaken).await.is_ok() } => {}
-                () = (self.context.until_changed)(facts.deliveries.values().cloned().collect()) => {}
-                () = clock.sleep(if is_steady { POLL_WAIT } else { POLL_WAIT_WHILE_CHANGING }) => {}
-            }
+            let wait = if is_steady { POLL_WAIT } else { POLL_WAIT_WHILE_CHANGING };
+            let _ = clock.timeout(wait, self.until_news(facts.deliveries.values().cloned().collect())).await;
             facts = self.facts()?;
-            let mut board = self.board.lock_anyway();
-            board.update(&facts, clock.now());
-            jobs = board.jobs_of(worker_id);
+            jobs = self.updated_board(&facts).jobs_of(worker_id);
         }
         Ok(self.orders(&facts, jobs))
     }
