@@ -16,9 +16,7 @@ pub enum SettingError {
     Unknown(String),
     #[error("{name} is {value:?}, but must {rule}")]
     Value { name: String, value: String, rule: String },
-    #[error("{name} is {value}, but must be from {min} to {max}")]
-    OutOfRange { name: String, value: u64, min: u64, max: u64 },
-    /// It does not repeat the value, which may be secret or long.
+    /// For a value that may be secret or long.
     #[error("{name} {rule}")]
     Invalid { name: String, rule: String },
     /// Each setting is valid, but their combination is not.

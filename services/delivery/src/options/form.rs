@@ -118,7 +118,7 @@ fn fields_of(section: &'static Section) -> impl Iterator<Item = SettingField> {
             // The controller selects the defaults of a new delivery.
             default: setting.default.filter(|_| setting.name != super::DEFAULTS.name),
             meaning: setting.meaning,
-            input: setting.kind.input(),
+            input: setting.kind.form(),
         })
     })
 }

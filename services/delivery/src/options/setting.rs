@@ -46,12 +46,12 @@ macro_rules! settings {
 }
 pub(crate) use settings;
 
-/// Describes the values of a setting to users.
+/// Describes the values of a setting to users, without their type.
 pub trait Form: Sync {
-    fn input(&self) -> Input;
+    fn form(&self) -> Input;
 
     fn values(&self) -> String {
-        match self.input() {
+        match self.form() {
             Input::Text => "text".to_owned(),
             Input::Json => "JSON object of strings".to_owned(),
             Input::Number(range) | Input::Duration(range) => range,
@@ -60,8 +60,16 @@ pub trait Form: Sync {
     }
 }
 
-pub trait Kind: Form {
+impl<K: Kind> Form for K {
+    fn form(&self) -> Input {
+        self.input()
+    }
+}
+
+pub trait Kind: Sync {
     type Value;
+
+    fn input(&self) -> Input;
 
     fn parse(&self, name: &str, text: String) -> Result<Self::Value, SettingError>;
 
@@ -82,28 +90,24 @@ pub struct Pairs;
 
 const FLAG: Choice<bool> = Choice(&[("false", false), ("true", true)]);
 
-impl Form for Text {
+impl Kind for Text {
+    type Value = String;
+
     fn input(&self) -> Input {
         Input::Text
     }
-}
-
-impl Kind for Text {
-    type Value = String;
 
     fn parse(&self, _: &str, text: String) -> Result<String, SettingError> {
         Ok(text)
     }
 }
 
-impl Form for Flag {
+impl Kind for Flag {
+    type Value = bool;
+
     fn input(&self) -> Input {
         FLAG.input()
     }
-}
-
-impl Kind for Flag {
-    type Value = bool;
 
     fn parse(&self, name: &str, text: String) -> Result<bool, SettingError> {
         FLAG.parse(name, text)
@@ -114,40 +118,30 @@ impl Kind for Flag {
     }
 }
 
-impl Form for Number {
+impl Kind for Number {
+    type Value = u64;
+
     fn input(&self) -> Input {
         Input::Number(match self.0.end() {
             &u64::MAX => format!("{} or more", self.0.start()),
             max => format!("{} to {max}", self.0.start()),
         })
     }
-}
-
-impl Kind for Number {
-    type Value = u64;
 
     fn parse(&self, name: &str, text: String) -> Result<u64, SettingError> {
         let value = text.trim().parse().map_err(|_| SettingError::value(name, &text, "be a whole number"))?;
-        if self.0.contains(&value) {
-            return Ok(value);
-        }
-        Err(SettingError::OutOfRange {
-            name: name.to_owned(),
-            value,
-            min: *self.0.start(),
-            max: *self.0.end(),
-        })
-    }
-}
-
-impl Form for Seconds {
-    fn input(&self) -> Input {
-        Input::Duration(format!("{}s to {}s", self.0.start(), self.0.end()))
+        let (min, max) = (self.0.start(), self.0.end());
+        let outside = || SettingError::invalid(name, format!("is {value}, but must be from {min} to {max}"));
+        self.0.contains(&value).then_some(value).ok_or_else(outside)
     }
 }
 
 impl Kind for Seconds {
     type Value = Duration;
+
+    fn input(&self) -> Input {
+        Input::Duration(format!("{}s to {}s", self.0.start(), self.0.end()))
+    }
 
     /// A number without a unit is in seconds, as in AWS's settings.
     fn parse(&self, name: &str, text: String) -> Result<Duration, SettingError> {
@@ -163,14 +157,12 @@ impl Kind for Seconds {
     }
 }
 
-impl<T: Sync> Form for Choice<T> {
+impl<T: Copy + Sync> Kind for Choice<T> {
+    type Value = T;
+
     fn input(&self) -> Input {
         Input::Choice(self.0.iter().map(|(word, _)| *word).collect())
     }
-}
-
-impl<T: Copy + Sync> Kind for Choice<T> {
-    type Value = T;
 
     fn parse(&self, name: &str, text: String) -> Result<T, SettingError> {
         match self.0.iter().find(|(word, _)| word.eq_ignore_ascii_case(text.trim())) {
@@ -180,14 +172,12 @@ impl<T: Copy + Sync> Kind for Choice<T> {
     }
 }
 
-impl Form for Pairs {
+impl Kind for Pairs {
+    type Value = BTreeMap<String, String>;
+
     fn input(&self) -> Input {
         Input::Json
     }
-}
-
-impl Kind for Pairs {
-    type Value = BTreeMap<String, String>;
 
     fn parse(&self, name: &str, text: String) -> Result<Self::Value, SettingError> {
         serde_json::from_str(&text)
