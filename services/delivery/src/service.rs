@@ -24,7 +24,8 @@ mod refusal;
 mod schema_sources;
 mod worker;
 
-pub use budget::{Budget, Held};
+pub use budget::Budget;
+pub(crate) use budget::Room;
 pub use dispatcher::{Dispatcher, DispatcherContext};
 pub use launch::{Equipment, EquipmentError, StoreRequest};
 pub use worker::{Worker, WorkerContext};

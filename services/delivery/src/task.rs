@@ -7,7 +7,6 @@ mod journal;
 mod lanes;
 mod ledger;
 pub(crate) mod letters;
-mod memory;
 mod outdated_letters;
 mod pattern;
 mod pending;

@@ -1,21 +1,27 @@
 //! The memory of a worker, which its tasks take as records arrive.
 //!
 //! **Invariant:** a task never waits for a task of another owner, and the tasks of one owner never all wait. For that,
-//! a task can always use its reserve, and `Held::resize` exceeds the limits if waiting could not help.
+//! a task can always use its reserve, and `Room::resize` exceeds the limits if waiting could not help.
+//! At most one batch of a task exceeds them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use host::Clock;
 use metadata::deliveries::{Delivery, TO};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::messages::Role;
 
 const RESERVE_BYTES_MAX: u64 = 4 << 20;
+/// Encoding a batch needs as much memory again.
+const BYTES_PER_RECORD_BYTE: usize = 2;
+const RETRY_WAIT: Duration = Duration::from_millis(20);
 
 /// What a job takes from its worker even while it has no records.
 pub(super) fn reserve_bytes(delivery: &Delivery, role: Role) -> u64 {
-    let full_bytes = delivery.batch_bytes().saturating_mul(2);
+    let full_bytes = delivery.batch_bytes().saturating_mul(BYTES_PER_RECORD_BYTE as u64);
     if role == Role::Reset || delivery.is_paused() {
         0
     } else if crate::function::is_url(delivery.value(TO)) {
@@ -30,7 +36,7 @@ struct Account {
     owner: String,
     reserve_bytes: usize,
     held_bytes: usize,
-    /// The calls of `Held::resize` that have not returned.
+    /// The calls of `Room::resize` that have not returned.
     waits: usize,
 }
 
@@ -97,13 +103,18 @@ impl Memory {
             id = accounts.by_id.last_key_value().map_or(0, |(last, _)| last + 1);
             accounts.by_id.insert(id, account);
         });
-        Budget(Arc::new(Share { accounts: self.0.clone(), id }))
+        let excess = Arc::new(Semaphore::new(1));
+        Budget(Arc::new(Share { accounts: self.0.clone(), id, queue: Semaphore::new(1), excess }))
     }
 }
 
 struct Share {
     accounts: watch::Sender<Accounts>,
     id: u64,
+    /// The task's batch that has waited longest has the permit.
+    queue: Semaphore,
+    /// The batch that may exceed the limits has the permit.
+    excess: Arc<Semaphore>,
 }
 
 impl Drop for Share {
@@ -129,32 +140,52 @@ impl Budget {
     }
 
     /// It starts with no bytes.
-    pub fn hold(&self) -> Held {
-        Held { share: Arc::clone(&self.0), bytes: 0 }
+    pub(crate) fn room(&self) -> Room {
+        Room { share: Arc::clone(&self.0), bytes: 0, excess: None }
     }
 
-    /// Whether another task waits for memory that this one could release by writing its batch.
-    pub fn is_wanted(&self) -> bool {
+    /// Whether another topic or task waits for memory that this one could release by writing its batch.
+    pub(crate) fn is_wanted(&self) -> bool {
         let accounts = self.0.accounts.borrow();
-        accounts.by_id[&self.0.id].can_release() && accounts.siblings(self.0.id).any(|it| it.waits > 0)
+        self.0.queue.available_permits() == 0
+            || accounts.by_id[&self.0.id].can_release() && accounts.siblings(self.0.id).any(|it| it.waits > 0)
     }
 }
 
-/// Memory that counts until this is dropped.
-pub struct Held {
+/// The memory of one batch, which counts until this is dropped. Its methods take the size of the records.
+pub(crate) struct Room {
     share: Arc<Share>,
     bytes: usize,
+    excess: Option<OwnedSemaphorePermit>,
 }
 
-impl Held {
+impl Room {
     /// False if there is no room. Shrinking always succeeds.
-    pub fn try_resize(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_resize(&mut self, bytes: usize) -> bool {
+        self.excess.take_if(|_| bytes == 0);
         self.attempt(bytes, false)
+    }
+
+    /// For a batch that has no records yet, and therefore keeps no other waiting.
+    pub(crate) async fn reserve(&mut self, clock: &Clock, bytes: usize) {
+        self.try_resize(0);
+        if self.try_resize(bytes) {
+            return;
+        }
+        let share = Arc::clone(&self.share);
+        let _first = share.queue.acquire().await;
+        while !self.try_resize(bytes) {
+            self.excess = Arc::clone(&share.excess).try_acquire_owned().ok();
+            match self.excess {
+                Some(_) => return self.resize(bytes).await,
+                None => clock.sleep(RETRY_WAIT).await,
+            }
+        }
     }
 
     /// For memory without which the task cannot continue, such as that of a batch that it must repeat. Cancellation is
     /// safe: the size then stays.
-    pub async fn resize(&mut self, bytes: usize) {
+    async fn resize(&mut self, bytes: usize) {
         if self.try_resize(bytes) {
             return;
         }
@@ -172,6 +203,7 @@ impl Held {
     fn attempt(&mut self, bytes: usize, is_waiting: bool) -> bool {
         let id = self.share.id;
         let former_bytes = self.bytes;
+        let bytes = bytes.saturating_mul(BYTES_PER_RECORD_BYTE);
         let is_granted = self.share.accounts.send_if_modified(|accounts| {
             let held_bytes = (accounts.by_id[&id].held_bytes - former_bytes).saturating_add(bytes);
             let is_granted = accounts.has_room(id, held_bytes)
@@ -190,9 +222,9 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for Room {
     fn drop(&mut self) {
-        self.try_resize(0);
+        self.attempt(0, false);
     }
 }
 
@@ -213,16 +245,16 @@ mod tests {
 
     use super::*;
 
-    /// Each task reserves 10 of 100 bytes.
+    /// Each task reserves the memory for 10 of 100 bytes of records.
     fn budgets(owner_bytes_max: Option<u64>) -> [Budget; 3] {
         let memory = Memory::default();
-        memory.set_limits(100, owner_bytes_max);
-        ["a", "a", "b"].map(|owner| memory.budget(owner, 10))
+        memory.set_limits(200, owner_bytes_max.map(|bytes| 2 * bytes));
+        ["a", "a", "b"].map(|owner| memory.budget(owner, 20))
     }
 
     #[test]
     fn tasks_grow_up_to_the_limits_of_their_owner_and_their_worker() {
-        let [mut first, mut second, mut other] = budgets(Some(60)).map(|it| it.hold());
+        let [mut first, mut second, mut other] = budgets(Some(60)).map(|it| it.room());
         assert!(!first.try_resize(51) && first.try_resize(50));
         assert!(!second.try_resize(11) && second.try_resize(10));
         assert!(!other.try_resize(41) && other.try_resize(40));
@@ -233,7 +265,7 @@ mod tests {
     #[test]
     fn a_task_waits_only_for_tasks_of_its_owner_that_do_not_wait() {
         let budgets = budgets(None);
-        let [mut first, mut second, mut other] = budgets.each_ref().map(Budget::hold);
+        let [mut first, mut second, mut other] = budgets.each_ref().map(Budget::room);
         assert!(first.try_resize(40) && second.try_resize(50));
         assert!(other.resize(30).now_or_never().is_some());
         assert!(first.resize(60).now_or_never().is_none());
@@ -246,5 +278,18 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(second);
         assert!(waiting.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn only_one_batch_at_a_time_exceeds_the_limit() {
+        let host = host::real::host();
+        let memory = Budget::limited(100);
+        let [mut first, mut second] = [(); 2].map(|()| memory.room());
+        first.reserve(host.clock(), 60).await;
+        assert!(!memory.is_wanted());
+        let mut waiting = Box::pin(second.reserve(host.clock(), 60));
+        assert!(waiting.as_mut().now_or_never().is_none() && memory.is_wanted());
+        drop(first);
+        waiting.await;
     }
 }

@@ -10,7 +10,6 @@ use rows::RowError;
 
 pub(super) use self::known_tables::KnownTables;
 use super::letters::RowSet;
-use super::memory::Room;
 use super::pending::Pending;
 use super::shared::Shared;
 use super::source::size_bytes;
@@ -20,6 +19,7 @@ use crate::changes::{Change, Mode};
 use crate::decoding::RecordDecoder;
 use crate::destination::Rejection;
 use crate::destinations::{Fields, Routes};
+use crate::service::Room;
 
 /// The memory for rows grows in steps of this size.
 const STEP_BYTES: usize = 256 << 10;
@@ -117,7 +117,7 @@ impl Arrangement {
         // The only table also gets an empty batch, because it counts them.
         let only = (!rules.task.splits_batches()).then(Default::default);
         arrangement.tables = Some(only.into_iter().collect());
-        let mut room = rules.task.memory.room();
+        let mut room = rules.task.budget.room();
         let mut reserved_bytes = STEP_BYTES;
         for record in &pending.records {
             arrangement.add(pending, record, rules);

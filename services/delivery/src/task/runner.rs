@@ -210,7 +210,7 @@ impl Runner {
     }
 
     async fn deliver_batch(&mut self, source: &mut Source, goal: Goal) -> Result<(), TaskError> {
-        let mut room = self.task.memory.room();
+        let mut room = self.task.budget.room();
         let mut collected = self.collect(source, &mut room, goal).boxed().await?;
         if goal == Goal::Interval {
             collected = self.align(source, collected).boxed().await?;

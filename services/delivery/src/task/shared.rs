@@ -9,7 +9,6 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{RwLock, Semaphore, watch};
 
 use super::journal::Journal;
-use super::memory::Memory;
 use super::{Broken, Status, Task};
 use crate::changes::Changes;
 use crate::decoding::{Decoding, SchemaSource};
@@ -18,6 +17,7 @@ use crate::destination::Destination;
 use crate::destinations::Routes;
 use crate::function::Function;
 use crate::function::transform::Transform;
+use crate::service::Budget;
 
 /// How many tables a task writes at the same time.
 const TURNS: usize = 8;
@@ -37,7 +37,7 @@ pub(super) struct Shared {
     pub(super) status: watch::Sender<Status>,
     pub(super) gate: Arc<RwLock<()>>,
     pub(super) broken: Broken,
-    pub(super) memory: Memory,
+    pub(super) budget: Budget,
     pub(super) routes: Option<Arc<Routes>>,
     pub(super) function: Option<Arc<Function>>,
     /// None for appends.
@@ -52,7 +52,6 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(task: Task) -> (Arc<Shared>, Box<dyn Destination>) {
         let shared = Shared {
-            memory: Memory::new(&task.kafka.host, task.budget),
             routes: task.destination.routes(),
             function: task.destination.function(),
             changes: task.definition.keyed_changes(),
@@ -63,6 +62,7 @@ impl Shared {
             index: task.index,
             transform: task.transform,
             status: task.status,
+            budget: task.budget,
             gate: task.gate,
             broken: task.broken,
             open_tables: Arc::new(Semaphore::new(OPEN_TABLES_MAX)),

@@ -10,9 +10,9 @@ use protocol::Uuid;
 use wire::client::LATEST;
 
 use super::{CHECK_INTERVAL, MAINTENANCE_INTERVAL, MEMORY_CHECK_INTERVAL, Runner};
+use crate::service::Room;
 use crate::task::alignment::Alignment;
 use crate::task::feed::Feed;
-use crate::task::memory::Room;
 use crate::task::source::{Collected, Source, offsets_at, options};
 use crate::task::{Step, TaskError, describe};
 
@@ -80,7 +80,7 @@ impl Runner {
         let mut collected = Collected::default();
         let mut timing = Timing { started: self.now(), interval: self.task.definition.interval, due: None };
         if goal == Goal::Plan {
-            room.reserve(self.task.definition.batch_bytes).await;
+            room.reserve(self.task.kafka.host.clock(), self.task.definition.batch_bytes).await;
         }
         let mut has_room = true;
         while has_room
@@ -98,7 +98,7 @@ impl Runner {
                 None if goal == Goal::Plan => {}
                 None => {
                     has_room =
-                        room.try_resize(collected.bytes) && (known == 0 || !self.task.memory.is_wanted())
+                        room.try_resize(collected.bytes) && (known == 0 || !self.task.budget.is_wanted())
                 }
             }
             self.note_errors(source, is_idle);
@@ -170,7 +170,7 @@ impl Runner {
             source.put_back(event);
             if into.records.is_empty() {
                 source.rest();
-                room.reserve(bytes_max).await;
+                room.reserve(self.task.kafka.host.clock(), bytes_max).await;
             }
             return Ok(into.records.is_empty());
         }
@@ -179,7 +179,7 @@ impl Runner {
             into.records.reserve(self.closed_records + self.closed_records / 16);
         }
         source.apply(event, into, bytes_max)?;
-        let is_wanted = !into.records.is_empty() && self.task.memory.is_wanted();
+        let is_wanted = !into.records.is_empty() && self.task.budget.is_wanted();
         Ok(into.bytes < batch_bytes && room.try_resize(into.bytes) && !is_wanted)
     }
 

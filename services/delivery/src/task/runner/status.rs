@@ -75,7 +75,7 @@ impl Runner {
     pub(super) async fn wait_with_records(&mut self, error: TaskError) -> Result<(), TaskError> {
         let until = self.report(&error).await?;
         while self.now() < until {
-            if self.task.memory.is_wanted() {
+            if self.task.budget.is_wanted() {
                 return Err(error);
             }
             let check_at = until.min(self.now() + MEMORY_CHECK_INTERVAL);
