@@ -64,7 +64,8 @@ pub(super) struct Rules<'a> {
     pub(super) topic: &'a str,
     pub(super) decoder: &'a RecordDecoder,
     pub(super) known_tables: &'a KnownTables,
-    pub(super) may_expand: bool,
+    /// Whether partitions are merged, and records can become several rows.
+    pub(super) may_rearrange: bool,
     pub(super) stops_at_rejection: bool,
     /// The batch ends when the rows of expanded records have this size, or lack memory. None for a repeated plan.
     pub(super) row_bytes_max: Option<usize>,
@@ -77,7 +78,7 @@ impl Rules<'_> {
 
     /// A record has only one number for its part, which an aggregate already uses.
     fn expands(&self) -> bool {
-        self.may_expand && self.decoder.may_expand() && !self.task.definition.unpacking.is_on()
+        self.may_rearrange && self.decoder.may_expand() && !self.task.definition.unpacking.is_on()
     }
 
     /// None if the record changes no table.
@@ -106,7 +107,10 @@ impl Rules<'_> {
 }
 
 impl Arrangement {
-    pub(super) async fn new(pending: &Pending, rules: &Rules<'_>) -> Arrangement {
+    pub(super) async fn new(pending: &mut Pending, rules: &Rules<'_>) -> Arrangement {
+        if let Some(changes) = rules.task.changes(rules.topic).filter(|_| rules.may_rearrange) {
+            pending.merge(changes, rules.decoder).await;
+        }
         let mut arrangement = Arrangement::default();
         if rules.routes().is_some() {
             arrangement.known_tables =

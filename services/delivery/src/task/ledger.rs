@@ -16,6 +16,7 @@ use wire::client::CommittedOffset;
 use super::TaskError;
 use super::arrangement::KnownTables;
 use super::staging::Staged;
+use crate::batch::Plan;
 use crate::definition::Definition;
 
 const REASON_BYTES_MAX: usize = 250;
@@ -252,6 +253,24 @@ impl Progress {
     pub(super) fn set_ends(&mut self, mut ends: BTreeMap<i32, i64>) {
         ends.retain(|partition, end| *end > self.offsets[partition]);
         self.ends = ends;
+    }
+
+    /// Keeps a plan that is already open.
+    pub(super) fn open_plan(&mut self, kafka: &Connections, topic: &str, lane: u32, digest: u64) -> Plan {
+        let time_ms = kafka.host.clock().wall_ms().max(self.header.time_ms_min);
+        let (time_ms, _) = *self.header.plan.get_or_insert((time_ms, digest));
+        let plan = Plan {
+            delivery_id: Uuid(self.header.delivery_id),
+            topic: topic.to_owned(),
+            // Destinations identify a record by this id and its offset, which a fail-over uses again.
+            topic_id: Uuid(self.header.topic_id ^ u128::from(self.header.failover)),
+            task: lane,
+            number: self.header.number,
+            offsets: self.ends.iter().map(|(index, end)| (*index, self.offsets[index]..*end)).collect(),
+            time_ms,
+        };
+        self.header.time_ms_min = self.header.time_ms_min.max(plan.next_time_ms());
+        plan
     }
 
     pub(super) fn finish_plan(&mut self) {

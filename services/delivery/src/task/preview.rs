@@ -6,18 +6,19 @@ use std::sync::Arc;
 use admin::deliveries::{ColumnForecast, Outcome, Preview, TRIAL_TIME_MAX, TableForecast, Trial};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use protocol::{CollectMap, Uuid};
+use protocol::CollectMap;
 use rows::Value;
 use wire::client::{EARLIEST, LATEST};
 
-use super::arrangement::{Arrangement, KnownTables, Rules};
+use super::arrangement::{Arrangement, Rules};
+use super::ledger::{Input, Progress};
 use super::pending::Pending;
 use super::shared::Shared;
 use super::source::{self, Source, offsets_of_topics};
 use super::tables::{self, Part};
 use super::topics::{self, Selected};
 use super::{Task, TaskError, reset};
-use crate::batch::{Batch, Decoded, Decoder, Plan, Record};
+use crate::batch::{Batch, Decoded, Decoder, Record};
 use crate::changes::{Change, Mode};
 use crate::destination::{Destination, Failure, Forecast, ForecastColumn};
 use crate::destinations::Fields;
@@ -36,8 +37,8 @@ const TABLES_FOR_TEST: usize = 3;
 /// The first records of a topic.
 struct Sample {
     topic: String,
-    topic_id: Uuid,
-    starts: BTreeMap<i32, i64>,
+    /// That of a new delivery whose first batch has the records.
+    progress: Progress,
     pending: Pending,
 }
 
@@ -129,13 +130,15 @@ impl DryRun {
         let topics = starts.len().min(TOPICS_MAX).min(count);
         let mut samples = Vec::new();
         for (topic, starts) in starts.into_iter().take(topics) {
-            let topic_id = selected[&topic].id;
-            let mut source = Source::new(kafka, &topic, topic_id, source::options(0));
+            let Selected { id, partitions, .. } = selected[&topic];
+            let mut source = Source::new(kafka, &topic, id, source::options(0));
             source.assign_to_end(&starts).await?;
             let mut read = source.read_some(count / topics, BYTES_MAX / topics).await?;
             read.records = definition.unpacking.apply(read.records);
             read.records.truncate(count / topics);
-            samples.push(Sample { topic, topic_id, starts, pending: Pending::new(read.records, read.ends) });
+            let new = Progress::new(kafka, &Input::records(definition, &topic), (id, partitions), 0);
+            let progress = Progress { offsets: starts, ends: read.ends.clone(), ..new };
+            samples.push(Sample { topic, progress, pending: Pending::new(read.records, read.ends) });
         }
         Ok(samples)
     }
@@ -222,36 +225,27 @@ impl DryRun {
     /// Only `tables_max` tables get a forecast.
     async fn try_sample(&mut self, sample: &mut Sample, tables_max: usize) -> Result<Outcomes, TaskError> {
         let task = Arc::clone(&self.task);
-        let plan = plan_of(&task, sample);
-        let Sample { topic, starts, pending, .. } = sample;
+        let Sample { topic, progress, pending } = sample;
+        let plan = progress.open_plan(&task.kafka, topic, 0, 0);
         let place = |it: &Record| (it.partition, it.offset, it.part());
         let mut outcomes: Outcomes =
             pending.records.iter().map(|it| (place(it), Outcome::Filtered)).collect_map();
         transform(&task, pending).await?;
         let decoder = task.decoding(topic).decoder(&pending.records).await?;
-        if let Some(changes) = task.changes(topic) {
-            pending.merge(changes, &decoder).await;
-        }
         let rules = Rules {
             task: &task,
             topic,
             decoder: &decoder,
-            known_tables: &KnownTables::default(),
-            may_expand: true,
+            known_tables: &progress.header.tables,
+            may_rearrange: true,
             stops_at_rejection: false,
             row_bytes_max: Some(BYTES_MAX),
         };
         let mut arrangement = Arrangement::new(pending, &rules).await;
         pending.records.drain(arrangement.count..).for_each(|record| drop(outcomes.remove(&place(&record))));
         let mut parts = arrangement.parts(pending, |_, records| Batch {
-            plan: plan.clone(),
-            starts: starts.clone(),
-            records,
-            decoder: Box::new(decoder.clone()),
-            stops_at_rejection: false,
             is_sparse: task.splits_batches(),
-            history: 0,
-            overflows: Default::default(),
+            ..tables::batch(plan.clone(), progress, records, &decoder)
         });
         if task.splits_batches() {
             self.tables.extend(parts.iter().map(|part| (topic.clone(), part.fields.clone())));
@@ -340,23 +334,6 @@ impl DryRun {
 /// The number of offsets between two positions in a topic.
 fn distance(starts: &BTreeMap<i32, i64>, ends: &BTreeMap<i32, i64>) -> u64 {
     starts.iter().map(|(partition, start)| (ends[partition] - start).max(0).unsigned_abs()).sum()
-}
-
-fn plan_of(task: &Shared, sample: &Sample) -> Plan {
-    Plan {
-        delivery_id: Uuid::from_random(|| task.kafka.host.entropy().u128()),
-        topic: sample.topic.clone(),
-        topic_id: sample.topic_id,
-        task: 0,
-        number: 0,
-        offsets: sample
-            .pending
-            .ends
-            .iter()
-            .map(|(index, end)| (*index, sample.starts[index]..*end))
-            .collect(),
-        time_ms: task.kafka.host.clock().wall_ms(),
-    }
 }
 
 async fn transform(task: &Shared, pending: &mut Pending) -> Result<(), Failure> {

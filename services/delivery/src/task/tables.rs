@@ -8,13 +8,29 @@ use futures_util::future::join_all;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::TaskError;
+use super::ledger::Progress;
 use super::shared::Shared;
 use crate::batch::{Batch, Plan, Record};
+use crate::decoding::RecordDecoder;
 use crate::destination::{Destination, Failure, Rejection};
 use crate::destinations::Fields;
 
 /// An idle table among many is maintained only in one of this many rounds, because each costs requests.
 const IDLE_MAINTENANCE_ROUNDS: u64 = 15;
+
+/// The batch of a planned lane for one table.
+pub(super) fn batch(plan: Plan, lane: &Progress, records: Vec<Record>, decoder: &RecordDecoder) -> Batch {
+    Batch {
+        plan,
+        starts: lane.offsets.clone(),
+        records,
+        decoder: Box::new(decoder.clone()),
+        stops_at_rejection: false,
+        is_sparse: false,
+        history: lane.header.history,
+        overflows: Default::default(),
+    }
+}
 
 /// What one table gets of a batch.
 pub(super) struct Part {

@@ -1,7 +1,5 @@
 //! Decides which of the pending records form the next batch, and opens its plan.
 
-use protocol::Uuid;
-
 use super::{LOG_TARGET, Runner};
 use crate::batch::{Plan, Record, ends_without};
 use crate::decoding::RecordDecoder;
@@ -37,15 +35,12 @@ impl Runner {
         let mut decoder = self.decoder(&pending.records).await?;
         let was_rearranged = self.find_open_plan(&decoder, pending);
         let may_rearrange = was_rearranged != Some(false);
-        if let Some(changes) = self.task.changes(&self.tables.topic).filter(|_| may_rearrange) {
-            pending.merge(changes, &decoder).await;
-        }
         let rules = Rules {
             task: &self.task,
             topic: &self.tables.topic,
             decoder: &decoder,
             known_tables: &self.stored.header.tables,
-            may_expand: may_rearrange,
+            may_rearrange,
             stops_at_rejection: self.stops_at_rejection(pending),
             row_bytes_max: was_rearranged.is_none().then_some(self.task.definition.batch_bytes),
         };
@@ -72,10 +67,8 @@ impl Runner {
         }
         let is_merged = may_rearrange && self.task.definition.is_keyed() && progress.ends.len() > 1;
         let mark = if is_merged || arrangement.has_expanded() { REARRANGED } else { 0 };
-        let plan = self.open_plan(
-            &mut progress,
-            digest_of(&self.task.definition.output_text(), &decoder, pending) ^ mark,
-        );
+        let digest = digest_of(&self.task.definition.output_text(), &decoder, pending) ^ mark;
+        let plan = progress.open_plan(&self.task.kafka, &self.tables.topic, self.lane, digest);
         assert_covers(&plan, &pending.records);
         Ok(Planned { plan, progress, decoder, arrangement, rest })
     }
@@ -103,24 +96,6 @@ impl Runner {
             REARRANGED => Some(true),
             _ => None,
         })
-    }
-
-    /// Keeps a plan that `next` already has.
-    pub(super) fn open_plan(&self, next: &mut Progress, digest: u64) -> Plan {
-        let time_ms = self.task.kafka.host.clock().wall_ms().max(next.header.time_ms_min);
-        let (time_ms, _) = *next.header.plan.get_or_insert((time_ms, digest));
-        let plan = Plan {
-            delivery_id: Uuid(next.header.delivery_id),
-            topic: self.tables.topic.clone(),
-            // Destinations identify a record by this id and its offset, which a fail-over uses again.
-            topic_id: Uuid(next.header.topic_id ^ u128::from(next.header.failover)),
-            task: self.lane,
-            number: next.header.number,
-            offsets: next.ends.iter().map(|(index, end)| (*index, next.offsets[index]..*end)).collect(),
-            time_ms,
-        };
-        next.header.time_ms_min = next.header.time_ms_min.max(plan.next_time_ms());
-        plan
     }
 }
 

@@ -17,7 +17,7 @@ use crate::task::ledger::{Header, MostlyRejected, Progress, short_reason};
 use crate::task::letters::Letter;
 use crate::task::pending::Pending;
 use crate::task::source::Collected;
-use crate::task::tables::Part;
+use crate::task::tables::{Part, batch};
 use crate::task::{Step, TaskError};
 
 impl Runner {
@@ -65,19 +65,10 @@ impl Runner {
         self.write_backup(&plan, pending).boxed().await?;
         let is_sparse =
             self.task.splits_batches() || self.input.has_letters && self.task.definition.has_pattern();
-        let mut parts = arrangement.parts(pending, |fields, records| Batch {
-            plan: self
-                .task
-                .routes
-                .as_ref()
-                .map_or_else(|| plan.clone(), |routes| routes.plan_for(&plan, fields)),
-            starts: progress.offsets.clone(),
-            records,
-            decoder: Box::new(decoder.clone()),
-            stops_at_rejection,
-            is_sparse,
-            history: progress.header.history,
-            overflows: Default::default(),
+        let mut parts = arrangement.parts(pending, |fields, records| {
+            let plan =
+                self.task.routes.as_ref().map_or_else(|| plan.clone(), |it| it.plan_for(&plan, fields));
+            Batch { stops_at_rejection, is_sparse, ..batch(plan, &progress, records, &decoder) }
         });
         parts.retain(|part| !is_sparse || !part.batch.records.is_empty());
         self.write_parts(&mut parts, is_sparse).await?;
@@ -140,16 +131,8 @@ impl Runner {
         if self.input.has_letters || !self.task.definition.options.contains(BACKUP.name) {
             return Ok(());
         }
-        let batch = Batch {
-            plan: plan.clone(),
-            starts: BTreeMap::new(),
-            records: pending.originals(plan),
-            decoder: Box::new(RecordDecoder::json()),
-            stops_at_rejection: false,
-            is_sparse: false,
-            history: 0,
-            overflows: Default::default(),
-        };
+        let batch =
+            batch(plan.clone(), &Progress::default(), pending.originals(plan), &RecordDecoder::json());
         while let Err(failure) = self.tables.write_backup(&batch).await {
             self.wait_with_batch(failure).await?;
         }
@@ -173,7 +156,7 @@ impl Runner {
         if self.stored.header.number == 0 || self.task.splits_batches() {
             return Ok(());
         }
-        let next = self.open_plan(&mut self.stored.clone(), 0);
+        let next = self.stored.clone().open_plan(&self.task.kafka, &self.tables.topic, self.lane, 0);
         match self.tables.check(next).await {
             Err(Failure::Behind(text, offsets)) => return self.go_back(text, &offsets).await,
             Err(failure @ Failure::Refused(_)) => {
