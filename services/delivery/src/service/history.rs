@@ -15,6 +15,7 @@ const SAMPLES_MAX: u32 = 60;
 const CHART_INTERVAL: Duration = Duration::from_secs(10);
 const CHART_POINTS_MAX: usize = 1440;
 
+#[derive(Default)]
 pub(super) struct History {
     pub(super) began: Instant,
     pub(super) counts: Counts,
@@ -35,19 +36,7 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn new(now: Instant) -> History {
-        History {
-            began: now,
-            counts: Counts::default(),
-            gaps: Vec::new(),
-            last_error: None,
-            oldest_undelivered_ms: None,
-            waiting_dead_letters: 0,
-            last_write: None,
-            rates: VecDeque::new(),
-            next_rate_at: now,
-            window: RATE_WINDOW_MIN,
-            samples: VecDeque::new(),
-        }
+        History { began: now, next_rate_at: now, window: RATE_WINDOW_MIN, ..History::default() }
     }
 
     pub(super) fn set_interval(&mut self, interval: Duration) {

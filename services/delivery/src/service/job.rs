@@ -11,7 +11,7 @@ use metadata::deliveries::{DISMISS, Delivery, PENDING, RESTORED};
 use tokio::sync::{RwLock, RwLockWriteGuard, watch};
 
 use super::Budget;
-use super::launch::{Access, Equipment, Launch, LaunchError};
+use super::launch::{self, Access, Equipment, LaunchError};
 use super::messages::{Report, Role};
 use crate::task::{self, Status, Step, Task, TaskError};
 
@@ -181,7 +181,7 @@ impl Run {
     /// Returns without an error if it must start again with new credentials.
     async fn attempt(&self) -> Result<(), TaskError> {
         let Assignment { delivery, failover, allowed } = &*self.assignment;
-        let Launch { access, task } = Launch::prepare(&self.equipment, delivery, allowed)
+        let (access, task) = launch::prepare(&self.equipment, delivery, allowed)
             .await
             .map_err(|why| TaskError::Stopped(why.to_string()))?;
         access.check_permissions().await?;

@@ -84,12 +84,6 @@ pub(super) enum LaunchError {
     Panicked,
 }
 
-/// A delivery that can start. Preparing it does not contact the destination.
-pub(super) struct Launch {
-    pub(super) access: Access,
-    pub(super) task: Task,
-}
-
 /// What the delivery may do, which can be revoked while it runs.
 pub(super) struct Access {
     pub(super) owner: Client,
@@ -101,82 +95,80 @@ pub(super) struct Access {
     equipment: Arc<Equipment>,
 }
 
-impl Launch {
-    pub(super) async fn prepare(
-        equipment: &Arc<Equipment>,
-        delivery: &Delivery,
-        allowed: &[String],
-    ) -> Result<Launch, LaunchError> {
-        let owner = Principal::parse(delivery.value(OWNER)).zip(delivery.value(OWNER_ADDRESS).parse().ok());
-        let (principal, address) = owner.ok_or(LaunchError::NoOwner)?;
-        let owner = (equipment.connect)(principal.clone(), address)?;
-        let result = Box::pin(Launch::open(equipment, delivery, allowed, principal, owner.clone())).await;
-        let refused = result.as_ref().err().and_then(refused_resource);
-        if let Some(resource) = refused {
-            // The dispatcher of an earlier release does not know the call.
-            let _ = admin::deliveries::call(&owner, &Audit { resource }).await;
-        }
-        result
+/// It does not contact the destination.
+pub(super) async fn prepare(
+    equipment: &Arc<Equipment>,
+    delivery: &Delivery,
+    allowed: &[String],
+) -> Result<(Access, Task), LaunchError> {
+    let owner = Principal::parse(delivery.value(OWNER)).zip(delivery.value(OWNER_ADDRESS).parse().ok());
+    let (principal, address) = owner.ok_or(LaunchError::NoOwner)?;
+    let owner = (equipment.connect)(principal.clone(), address)?;
+    let result = Box::pin(open(equipment, delivery, allowed, principal, owner.clone())).await;
+    let refused = result.as_ref().err().and_then(refused_resource);
+    if let Some(resource) = refused {
+        // The dispatcher of an earlier release does not know the call.
+        let _ = admin::deliveries::call(&owner, &Audit { resource }).await;
     }
+    result
+}
 
-    async fn open(
-        equipment: &Arc<Equipment>,
-        delivery: &Delivery,
-        allowed: &[String],
-        principal: Principal,
-        owner: Client,
-    ) -> Result<Launch, LaunchError> {
-        let settings = delivery.values.iter().filter(|(name, _)| !STATE.contains(&name.as_str()));
-        let settings = settings.map(|(name, value)| (name.to_string(), value.to_string())).collect_map();
-        let mut definition = Definition::parse(&delivery.name, &settings)?;
-        let (allowed, grant) = match definition.options.find(&CREDENTIALS)? {
-            None => (AllowedDestinations::parse_for(allowed, Some(&principal), None)?, None),
-            Some(name) => {
-                let grant = Grant::read(equipment, &name, &principal).await?;
-                definition.options.replace(&grant.settings)?;
-                (grant.allowed(allowed)?, Some(grant))
-            }
-        };
-        let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
-        let context = context(equipment, &delivery.name, allowed, grant.as_ref());
-        let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {
-            match function::is_url(&definition.to) {
-                true => Ok((transform, function::open(&definition, &context, &owner, &schemas)?)),
-                false => Ok((transform, crate::destinations::open(&definition, &context)?)),
-            }
-        });
-        let (transform, destination) = opened.map_err(|why| match &grant {
-            Some(grant) => LaunchError::GrantedSetting { name: grant.name.clone(), why },
-            None => why.into(),
-        })?;
-        let needs = Needs {
-            name: delivery.name.to_string(),
-            topic: definition.topic.clone(),
-            dead_letter_topic: definition.dead_letter_topic.clone(),
-            has_transform: transform.is_some(),
-            tasks: definition.tasks,
-            pending: delivery.value(PENDING).to_owned(),
-        };
-        let is_restored =
-            definition.is_paused && needs.pending.is_empty() && !delivery.value(RESTORED).is_empty();
-        let task = Task {
-            transform,
-            schemas: Some(schemas),
-            ..Task::new(task::connections(&owner), definition, destination)
-        };
-        let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };
-        Ok(Launch { access, task })
-    }
-
-    /// Changes nothing.
-    pub(super) async fn try_out(self, rows: usize) -> Result<Trial, LaunchError> {
-        let Launch { access, task } = self;
-        access.check_permissions().await?;
-        if access.needs.pending == RESEND {
-            task::check_resend(&task.definition)?;
+async fn open(
+    equipment: &Arc<Equipment>,
+    delivery: &Delivery,
+    allowed: &[String],
+    principal: Principal,
+    owner: Client,
+) -> Result<(Access, Task), LaunchError> {
+    let settings = delivery.values.iter().filter(|(name, _)| !STATE.contains(&name.as_str()));
+    let settings = settings.map(|(name, value)| (name.to_string(), value.to_string())).collect_map();
+    let mut definition = Definition::parse(&delivery.name, &settings)?;
+    let (allowed, grant) = match definition.options.find(&CREDENTIALS)? {
+        None => (AllowedDestinations::parse_for(allowed, Some(&principal), None)?, None),
+        Some(name) => {
+            let grant = Grant::read(equipment, &name, &principal).await?;
+            definition.options.replace(&grant.settings)?;
+            (grant.allowed(allowed)?, Some(grant))
         }
-        Ok(Box::pin(task.try_out(rows, access.needs.pending == RESET)).await?)
+    };
+    let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
+    let context = context(equipment, &delivery.name, allowed, grant.as_ref());
+    let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {
+        match function::is_url(&definition.to) {
+            true => Ok((transform, function::open(&definition, &context, &owner, &schemas)?)),
+            false => Ok((transform, crate::destinations::open(&definition, &context)?)),
+        }
+    });
+    let (transform, destination) = opened.map_err(|why| match &grant {
+        Some(grant) => LaunchError::GrantedSetting { name: grant.name.clone(), why },
+        None => why.into(),
+    })?;
+    let needs = Needs {
+        name: delivery.name.to_string(),
+        topic: definition.topic.clone(),
+        dead_letter_topic: definition.dead_letter_topic.clone(),
+        has_transform: transform.is_some(),
+        tasks: definition.tasks,
+        pending: delivery.value(PENDING).to_owned(),
+    };
+    let is_restored =
+        definition.is_paused && needs.pending.is_empty() && !delivery.value(RESTORED).is_empty();
+    let task = Task {
+        transform,
+        schemas: Some(schemas),
+        ..Task::new(task::connections(&owner), definition, destination)
+    };
+    let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };
+    Ok((access, task))
+}
+
+/// Changes nothing.
+pub(super) async fn try_out((access, task): (Access, Task), rows: usize) -> Result<Trial, LaunchError> {
+    access.check_permissions().await?;
+    if access.needs.pending == RESEND {
+        task::check_resend(&task.definition)?;
     }
+    Ok(Box::pin(task.try_out(rows, access.needs.pending == RESET)).await?)
 }
 
 fn context(

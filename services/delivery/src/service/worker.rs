@@ -14,7 +14,7 @@ use metadata::deliveries::OWNER;
 
 use super::budget::{Memory, reserve_bytes};
 use super::job::{Assignment, RunningJob};
-use super::launch::{Equipment, EquipmentError, Launch, LaunchError};
+use super::launch::{self, Equipment, EquipmentError, LaunchError};
 use super::messages::{Job, Orders, Poll, TrialFailure, TrialOrder, Tried};
 
 /// Without a dispatcher, the jobs run this long. They may have been paused or deleted meanwhile.
@@ -179,7 +179,8 @@ impl Worker {
         let (client, host) =
             (self.context.client.with_timeout(self.context.client.timeout), equipment.host.clone());
         let trial = async move {
-            Box::pin(Launch::prepare(&equipment, &stored.delivery(), &allowed).await?.try_out(rows)).await
+            Box::pin(launch::try_out(launch::prepare(&equipment, &stored.delivery(), &allowed).await?, rows))
+                .await
         };
         let trial = host.spawn_isolated("delivery trial", Box::pin(trial));
         self.context.client.host.spawn_isolated("delivery trial result", async move {
