@@ -43,7 +43,7 @@ fn read(work: &mut Translation, name: &str) -> Converter {
     {
         work.not_needed(&own(setting));
     }
-    work.expect(&own("encoding"), &["UTF-8", "UTF8"]);
+    work.one_of(&own("encoding"), &["UTF-8", "UTF8"]);
     work.refuse(&own("schema.content"));
     let Some(class) = work.take(name) else { return Converter::Unknown };
     let is_standard =

@@ -95,9 +95,9 @@ impl Translation {
         self.choice(name, &[("false", false), ("true", true)])
     }
 
-    /// Any other value is unresolved.
-    pub(super) fn expect(&mut self, name: &str, values: &[&str]) {
-        self.choice(name, &values.iter().map(|it| (*it, ())).collect::<Vec<_>>());
+    /// Like `choice`, with the word itself as the result.
+    pub(super) fn one_of<'a>(&mut self, name: &str, words: &[&'a str]) -> &'a str {
+        self.choice(name, &words.iter().map(|it| (*it, *it)).collect::<Vec<_>>())
     }
 
     /// Spaces separate the patterns, which may end with `*`.
@@ -238,19 +238,13 @@ impl Translation {
                 self.unresolved(&setting, "has a variable that a delivery does not know; replace it");
             }
         }
-        let mut imported = Imported { name, settings: self.settings, findings: self.findings };
-        if imported.is_complete()
-            && let Err(why) = Definition::parse(&imported.name, &imported.settings)
+        if self.findings.iter().all(|it| it.severity != Severity::Unresolved)
+            && let Err(why) = Definition::parse(&name, &self.settings)
         {
-            let setting = "the definition".to_owned();
-            imported.findings.push(Finding {
-                severity: Severity::Unresolved,
-                setting,
-                text: why.to_string(),
-            });
+            self.unresolved("the definition", why.to_string());
         }
-        imported.findings.sort();
-        imported.findings.dedup();
-        imported
+        self.findings.sort();
+        self.findings.dedup();
+        Imported { name, settings: self.settings, findings: self.findings }
     }
 }

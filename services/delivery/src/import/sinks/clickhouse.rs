@@ -30,8 +30,8 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     }
     flow.keep_debezium_encodings(work);
     work.differs("connector.class", "a number for a column of dates or times needs its unit in column.types");
-    work.expect("enableDbTopicSplit", &["false"]);
-    work.expect("insertFormat", &["none", "json"]);
+    work.one_of("enableDbTopicSplit", &["false"]);
+    work.one_of("insertFormat", &["none", "json"]);
     work.refuse("dateTimeFormats");
     work.not_needed(
         "customInsertFormat bypassRowBinary tableRefreshInterval keeperOnCluster zkPath zkDatabase \

@@ -14,7 +14,7 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     translate_endpoint(work, flow, "http.api.url");
     let method = work.choice("request.method", &[("post", ""), ("put", "PUT"), ("patch", "PATCH")]);
     work.set("method", method);
-    match work.choice("auth.type", &["none", "basic", "oauth2"].map(|it| (it, it))) {
+    match work.one_of("auth.type", &["none", "basic", "oauth2"]) {
         "basic" => work.copy(&[("connection.user", "user"), ("connection.password", "secret.password")]),
         "oauth2" => {
             translate_oauth(work, "oauth2.token.url", "oauth2.client.auth.mode", "oauth2.token.property")
@@ -108,7 +108,7 @@ fn translate_oauth(work: &mut Translation, url: &str, mode: &str, property: &str
     ]);
     let place = work.choice(mode, &[("header", ""), ("url", "body")]);
     work.set("oauth.client.auth", place);
-    work.expect(property, &["access_token"]);
+    work.one_of(property, &["access_token"]);
 }
 
 fn translate_headers(work: &mut Translation, setting: &str, separator: &str) {

@@ -7,13 +7,6 @@ const TABLES: &str = "iceberg.tables";
 const WAREHOUSE: &str = "iceberg.catalog.warehouse";
 const DEFAULT_INTERVAL_MS: u64 = 300_000;
 
-#[derive(Clone, Copy)]
-enum Catalog {
-    Rest,
-    Glue,
-    Hadoop,
-}
-
 pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     let table = table(work, flow);
     translate_catalog(work, &table);
@@ -114,16 +107,9 @@ fn partition_fields(list: &str) -> String {
 
 fn translate_catalog(work: &mut Translation, table: &str) {
     let catalog = match work.spelling(&["iceberg.catalog.type", "iceberg.catalog.catalog-impl"]) {
-        name @ "iceberg.catalog.type" => work
-            .choice(name, &[("rest", Catalog::Rest), ("glue", Catalog::Glue), ("hadoop", Catalog::Hadoop)]),
-        name => work.choice(
-            name,
-            &[
-                ("RESTCatalog", Catalog::Rest),
-                ("GlueCatalog", Catalog::Glue),
-                ("HadoopCatalog", Catalog::Hadoop),
-            ],
-        ),
+        name @ "iceberg.catalog.type" => work.one_of(name, &["rest", "glue", "hadoop"]),
+        name => work
+            .choice(name, &[("RESTCatalog", "rest"), ("GlueCatalog", "glue"), ("HadoopCatalog", "hadoop")]),
     };
     let region = work.take_any(&["iceberg.catalog.client.region", "iceberg.catalog.s3.region"]);
     work.set("aws.region", region.clone().unwrap_or_default());
@@ -138,12 +124,11 @@ fn translate_catalog(work: &mut Translation, table: &str) {
     ]);
     work.refuse("iceberg.catalog.s3.sse.*");
     match (catalog, region) {
-        (Catalog::Hadoop, _) => return translate_directory(work, table),
-        (Catalog::Rest, _) => translate_rest(work),
-        (Catalog::Glue, None) => {
+        ("hadoop", _) => return translate_directory(work, table),
+        ("glue", None) => {
             work.unresolved("iceberg.catalog.client.region", "is missing, and Glue's URL needs it")
         }
-        (Catalog::Glue, Some(region)) => {
+        ("glue", Some(region)) => {
             work.set("to", format!("iceberg+https://glue.{region}.amazonaws.com/iceberg"));
             work.set("catalog.aws.region", region);
             work.copy(&[("iceberg.catalog.glue.id", "catalog.warehouse")]);
@@ -152,6 +137,7 @@ fn translate_catalog(work: &mut Translation, table: &str) {
             }
             work.differs("iceberg.catalog.catalog-impl", super::NEEDS_GRANT);
         }
+        _ => translate_rest(work),
     }
     work.set("table", table);
 }

@@ -11,14 +11,6 @@ use crate::import::{Severity, fields};
 const URL: &str = "connection.url";
 const UTC: &[&str] = &["UTC", "Etc/UTC", "GMT", "Z"];
 
-#[derive(Clone, Copy)]
-enum KeyMode {
-    None,
-    Kafka,
-    RecordKey,
-    RecordValue,
-}
-
 pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     translate_connection(work);
     let is_lower = work.choice(
@@ -40,7 +32,7 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     flow.keep_debezium_encodings(work);
     let included = work.list("fields.whitelist");
     translate_changes(work, flow, "pk", included);
-    work.expect("db.timezone", UTC);
+    work.one_of("db.timezone", UTC);
     work.refuse("timestamp.fields.list");
     work.not_needed("dialect.name table.types connection.attempts connection.backoff.ms trim.sensitive.log");
 }
@@ -81,10 +73,10 @@ pub(super) fn translate_debezium(work: &mut Translation, flow: &mut Flow) {
     } else if applies_truncates {
         work.unresolved("truncate.enabled", "needs mode=debezium");
     }
-    work.expect(work.spelling(&["use.time.zone", "database.time_zone"]), UTC);
-    work.expect("column.naming.strategy", &["DefaultColumnNamingStrategy"]);
-    work.expect("collection.naming.strategy", &["DefaultCollectionNamingStrategy"]);
-    work.expect("table.naming.strategy", &["DefaultTableNamingStrategy"]);
+    work.one_of(work.spelling(&["use.time.zone", "database.time_zone"]), UTC);
+    work.one_of("column.naming.strategy", &["DefaultColumnNamingStrategy"]);
+    work.one_of("collection.naming.strategy", &["DefaultCollectionNamingStrategy"]);
+    work.one_of("table.naming.strategy", &["DefaultTableNamingStrategy"]);
     work.not_needed(
         "hibernate.* connection.pool.* connection.provider connection.restart.* flush.* use.reduction.buffer",
     );
@@ -185,13 +177,7 @@ fn translate_table(work: &mut Translation, flow: &mut Flow, spelling: Spelling, 
 /// The settings of the primary key start with `prefix`.
 fn translate_changes(work: &mut Translation, flow: &mut Flow, prefix: &str, mut included: Vec<String>) {
     let setting = format!("{prefix}.mode");
-    let modes = [
-        ("none", KeyMode::None),
-        ("kafka", KeyMode::Kafka),
-        ("record_key", KeyMode::RecordKey),
-        ("record_value", KeyMode::RecordValue),
-    ];
-    let mode = work.choice(&setting, &modes);
+    let mode = work.one_of(&setting, &["none", "kafka", "record_key", "record_value"]);
     let key = work.list(&format!("{prefix}.fields"));
     let is_upsert = work.choice("insert.mode", &[("insert", false), ("multi", false), ("upsert", true)]);
     let deletes = work.flag("delete.enabled");
@@ -200,7 +186,7 @@ fn translate_changes(work: &mut Translation, flow: &mut Flow, prefix: &str, mut 
     }
     fields::include(flow, &included);
     flow.key = match (mode, flow.key.clone()) {
-        (KeyMode::Kafka, _) => {
+        ("kafka", _) => {
             if is_upsert {
                 work.differs(
                     "insert.mode",
@@ -209,18 +195,18 @@ fn translate_changes(work: &mut Translation, flow: &mut Flow, prefix: &str, mut 
             }
             return add_coordinates(flow, &key);
         }
-        (KeyMode::None, _) if !is_upsert => return,
-        (KeyMode::RecordValue, _) if !is_upsert => {
+        ("none", _) if !is_upsert => return,
+        ("record_value", _) if !is_upsert => {
             return work.differs(&setting, "a table that the delivery creates has no primary key");
         }
-        (KeyMode::RecordValue, _) if !key.is_empty() => Key::OfValue(key),
-        (KeyMode::None | KeyMode::RecordValue, _) => {
+        ("record_value", _) if !key.is_empty() => Key::OfValue(key),
+        ("none" | "record_value", _) => {
             return work.unresolved(&setting, "upserts need a key; set mode and key.fields");
         }
-        (KeyMode::RecordKey, present) if key.is_empty() => present,
-        (KeyMode::RecordKey, Key::OfRecord(own)) if own.is_empty() || own == key => Key::OfRecord(key),
-        (KeyMode::RecordKey, Key::OfValue(own)) if key.iter().all(|it| own.contains(it)) => Key::OfValue(key),
-        (KeyMode::RecordKey, _) => Key::Unknown("transforms".to_owned()),
+        ("record_key", present) if key.is_empty() => present,
+        ("record_key", Key::OfRecord(own)) if own.is_empty() || own == key => Key::OfRecord(key),
+        ("record_key", Key::OfValue(own)) if key.iter().all(|it| own.contains(it)) => Key::OfValue(key),
+        _ => Key::Unknown("transforms".to_owned()),
     };
     if !is_upsert {
         work.differs("insert.mode", "a repeated key replaces its row instead of failing");

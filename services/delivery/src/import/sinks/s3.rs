@@ -12,21 +12,6 @@ const DAILY: &str = "'year'=YYYY/'month'=MM/'day'=dd";
 const HOURLY: &str = "'year'=YYYY/'month'=MM/'day'=dd/'hour'=HH";
 const DEFAULT_INTERVAL_MS: u64 = 60_000;
 
-#[derive(Clone, Copy)]
-enum Partitioner {
-    Partition,
-    Fields,
-    /// With its fixed `path.format`.
-    Time(Option<&'static str>),
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Extractor {
-    Wallclock,
-    Record,
-    Field,
-}
-
 pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     translate_bucket(work);
     translate_format(work, flow);
@@ -41,7 +26,7 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow) {
     );
     let tombstones = work.choice("behavior.on.null.values", &[("fail", "reject"), ("ignore", "skip")]);
     flow.append(work, tombstones);
-    work.expect("directory.delim", &["/"]);
+    work.one_of("directory.delim", &["/"]);
     for setting in ["store.kafka.keys", "store.kafka.headers"] {
         if work.flag(setting) {
             work.unresolved(setting, "a delivery writes no second object; use metadata.columns");
@@ -113,32 +98,30 @@ fn translate_format(work: &mut Translation, flow: &mut Flow) {
 }
 
 fn partition_path(work: &mut Translation) -> String {
-    let partitioners = [
-        ("DefaultPartitioner", Partitioner::Partition),
-        ("FieldPartitioner", Partitioner::Fields),
-        ("TimeBasedPartitioner", Partitioner::Time(None)),
-        ("DailyPartitioner", Partitioner::Time(Some(DAILY))),
-        ("HourlyPartitioner", Partitioner::Time(Some(HOURLY))),
+    let classes = [
+        "DefaultPartitioner",
+        "FieldPartitioner",
+        "TimeBasedPartitioner",
+        "DailyPartitioner",
+        "HourlyPartitioner",
     ];
-    match work.choice("partitioner.class", &partitioners) {
-        Partitioner::Partition => "partition=!{partition}".to_owned(),
-        Partitioner::Fields => {
+    let pattern = match work.one_of("partitioner.class", &classes) {
+        "DefaultPartitioner" => return "partition=!{partition}".to_owned(),
+        "FieldPartitioner" => {
             let fields = work.list("partition.field.name");
             work.differs("partition.field.name", "values in paths are percent-encoded");
-            fields
-                .iter()
-                .map(|it| format!("{it}=!{{field:{}}}", identifier(it)))
-                .collect::<Vec<_>>()
-                .join("/")
+            let parts: Vec<_> =
+                fields.iter().map(|it| format!("{it}=!{{field:{}}}", identifier(it))).collect();
+            return parts.join("/");
         }
-        Partitioner::Time(fixed) => {
-            let pattern = fixed.map_or_else(|| path_format(work), str::to_owned);
-            time_path(work, &pattern).unwrap_or_else(|| {
-                work.unresolved("path.format", "has a pattern without an equivalent; complete prefix");
-                String::new()
-            })
-        }
-    }
+        "DailyPartitioner" => DAILY.to_owned(),
+        "HourlyPartitioner" => HOURLY.to_owned(),
+        _ => path_format(work),
+    };
+    time_path(work, &pattern).unwrap_or_else(|| {
+        work.unresolved("path.format", "has a pattern without an equivalent; complete prefix");
+        String::new()
+    })
 }
 
 /// The sink rounds each time down to `partition.duration.ms`, which must not change the path.
@@ -159,12 +142,7 @@ fn path_format(work: &mut Translation) -> String {
 
 fn time_path(work: &mut Translation, pattern: &str) -> Option<String> {
     const EXTRACTOR: &str = "timestamp.extractor";
-    let extractors = [
-        ("Wallclock", Extractor::Wallclock),
-        ("Record", Extractor::Record),
-        ("RecordField", Extractor::Field),
-    ];
-    let extractor = work.choice(EXTRACTOR, &extractors);
+    let extractor = work.one_of(EXTRACTOR, &["Wallclock", "Record", "RecordField"]);
     let mut path = String::new();
     let mut members = BTreeSet::new();
     for token in times::tokens(pattern)? {
@@ -173,7 +151,7 @@ fn time_path(work: &mut Translation, pattern: &str) -> Option<String> {
             Token::Letters(letters) => {
                 // In Joda-Time, Y is the calendar year.
                 let letters = Some(letters.replace('Y', "y")).filter(|it| times::is_in_templates(it))?;
-                if extractor == Extractor::Field {
+                if extractor == "RecordField" {
                     members.insert(format!(
                         "{}: strftime({})",
                         quoted(&letters),
@@ -184,11 +162,11 @@ fn time_path(work: &mut Translation, pattern: &str) -> Option<String> {
             }
         }
     }
-    if extractor == Extractor::Wallclock {
+    if extractor == "Wallclock" {
         work.differs(EXTRACTOR, "the path has the time of the record instead of the time of the write");
     }
-    if extractor == Extractor::Field {
-        work.expect("timezone", &["UTC", "Etc/UTC", "GMT"]);
+    if extractor == "RecordField" {
+        work.one_of("timezone", &["UTC", "Etc/UTC", "GMT"]);
         let field = work.take("timestamp.field").unwrap_or_else(|| "timestamp".to_owned());
         let field = field.split('.').map(identifier).collect::<Vec<_>>().join(".");
         let members = Vec::from_iter(members).join(", ");

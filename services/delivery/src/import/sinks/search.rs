@@ -43,8 +43,8 @@ pub(super) fn translate(work: &mut Translation, flow: &mut Flow, kind: &str) {
             "a delivery creates no mappings; use an index template for new indexes",
         );
     }
-    work.expect("compact.map.entries", &["true"]);
-    work.expect("external.resource.usage", &["disabled", "index", "alias_index"]);
+    work.one_of("compact.map.entries", &["true"]);
+    work.one_of("external.resource.usage", &["disabled", "index", "alias_index"]);
     work.refuse("topic.key.ignore external.version.header routing.* existing.resource.* topic.to.existing.*");
 }
 
@@ -79,7 +79,7 @@ fn data_stream(work: &mut Translation) -> Option<String> {
         }
         None => return None,
     };
-    work.expect("data.stream.timestamp.field", &["@timestamp"]);
+    work.one_of("data.stream.timestamp.field", &["@timestamp"]);
     work.set("timestamp.field", "@timestamp");
     Some(format)
 }
