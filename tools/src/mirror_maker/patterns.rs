@@ -6,36 +6,39 @@ use protocol::pattern::{PatternError, from_java_with_backtracking};
 /// A name filter with include and exclude patterns.
 #[derive(Clone, Debug)]
 pub(super) struct Patterns {
-    pub(super) wanted: Vec<Pattern>,
-    pub(super) excluded: Vec<Pattern>,
+    pub(super) wanted: PatternList,
+    pub(super) excluded: PatternList,
 }
 
 impl Patterns {
-    /// A name is left out if a pattern cannot decide on it.
+    /// A name is left out if a list cannot decide on it.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.wanted.iter().any(|pattern| pattern.is_match(name) == Some(true))
-            && self.excluded.iter().all(|pattern| pattern.is_match(name) == Some(false))
+        self.wanted.is_match(name) == Some(true) && self.excluded.is_match(name) == Some(false)
     }
 
-    /// Both lists as the file has them.
     pub(super) fn text(&self) -> String {
-        let list = |all: &[Pattern]| Vec::from_iter(all.iter().map(|it| it.text.as_str())).join(",");
-        format!("{} {}", list(&self.wanted), list(&self.excluded))
+        format!("{} {}", self.wanted.text, self.excluded.text)
     }
 }
 
-/// A Java regular expression.
+/// Java regular expressions with commas between them.
 #[derive(Clone, Debug)]
-pub(super) struct Pattern {
+pub(super) struct PatternList {
     names: Regex,
+    /// Without blanks around the commas.
     text: String,
 }
 
-impl Pattern {
-    pub(super) fn new(text: &str) -> Result<Pattern, PatternError> {
-        let whole = format!("^(?:{})$", from_java_with_backtracking(text)?);
+impl PatternList {
+    /// As in MirrorMaker, the list is one expression with `|` for each comma. A flag therefore covers the later items.
+    pub(super) fn new(list: &str) -> Result<PatternList, PatternError> {
+        let items: Vec<&str> = list.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
+        let whole = match items[..] {
+            [] => "(?!)".to_owned(),
+            _ => format!("^(?:{})$", from_java_with_backtracking(&items.join("|"))?),
+        };
         let names = Regex::new(&whole).map_err(|error| PatternError::Invalid(error.to_string()))?;
-        Ok(Pattern { names, text: text.to_owned() })
+        Ok(PatternList { names, text: items.join(",") })
     }
 
     /// None if the search needs more than a million steps back.
@@ -73,6 +76,11 @@ mod tests {
             ("shop\\.(?!tmp).*", "shop.orders", true),
             ("shop\\.(?!tmp).*", "shop.tmp1", false),
             ("(?!a)b|c", "c", true),
+            ("(?i)payments, orders", "Orders", true),
+            ("payments, (?i)orders", "Payments", false),
+            ("(a)\\1,(b)\\2", "bb", true),
+            ("(orders,logs).*", "logs.eu", true),
+            (" , ", "", false),
             ("[a-z]++\\.eu", "orders.eu", true),
             (".*+s", "orders", false),
             ("(\\w+)\\.\\1-.*", "eu.eu-orders", true),
@@ -80,17 +88,17 @@ mod tests {
             ("(?i)(eu)\\.\\1\\b.*", "eu.EU-orders", true),
             (".*(?<!-dlq\\d?)\\.v1", "a-dlq2.v1", false),
         ] {
-            let found = Pattern::new(pattern).expect(pattern).is_match(name);
+            let found = PatternList::new(pattern).expect(pattern).is_match(name);
             assert_eq!(found, Some(is_match), "{pattern} {name}");
         }
         for unknown in ["(?!a", "a*?+", "\\k<a>", "[a"] {
-            assert!(Pattern::new(unknown).is_err(), "{unknown}");
+            assert!(PatternList::new(unknown).is_err(), "{unknown}");
         }
     }
 
     #[test]
     fn a_name_is_left_out_if_its_exclusion_is_too_slow_to_decide() {
-        let list = |text| vec![Pattern::new(text).expect(text)];
+        let list = |text| PatternList::new(text).expect(text);
         let patterns = Patterns { wanted: list(".*"), excluded: list("((?=a)a+)+(?=b)b") };
         assert!(patterns.has("aaa") && !patterns.has(&"a".repeat(200)));
     }

@@ -8,7 +8,7 @@ use admin::client::ClientConfig;
 use wire::client::ClientSecurity;
 
 use super::heartbeats::Heartbeat;
-use super::patterns::{Pattern, Patterns};
+use super::patterns::{PatternList, Patterns};
 use super::policy::Policy;
 use super::properties::{Direction, Properties, Role};
 use super::start::Start;
@@ -285,7 +285,7 @@ impl Flow {
             returning: None,
             groups: patterns("groups", ".*", "groups.exclude", GROUPS_EXCLUDED)?,
             configs: Patterns {
-                wanted: vec![Pattern::new(".*").expect("the pattern is valid")],
+                wanted: PatternList::new(".*").expect("the pattern is valid"),
                 excluded: properties.patterns(flow, "config.properties.exclude", CONFIGS_EXCLUDED)?,
             },
             copies_defaults: properties.get(flow, "use.defaults.from") == Some("source"),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::patterns::Pattern;
+use super::patterns::PatternList;
 
 /// Property values by name.
 pub(super) struct Properties(pub(super) BTreeMap<String, String>);
@@ -132,12 +132,9 @@ impl Properties {
         flow: Direction<'_>,
         name: &str,
         default: &str,
-    ) -> Result<Vec<Pattern>, String> {
-        let patterns = self.get_renamed(flow, name).unwrap_or(default).split(',').map(str::trim);
-        let whole = |pattern: &str| {
-            Pattern::new(pattern).map_err(|why| format!("{name} of {flow}: {pattern:?}: {why}"))
-        };
-        patterns.filter(|pattern| !pattern.is_empty()).map(whole).collect()
+    ) -> Result<PatternList, String> {
+        let list = self.get_renamed(flow, name).unwrap_or(default);
+        PatternList::new(list).map_err(|why| format!("{name} of {flow}: {list:?}: {why}"))
     }
 }
 
