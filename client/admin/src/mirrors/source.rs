@@ -200,6 +200,19 @@ pub async fn recreated(
     Ok(there.iter().filter_map(with_other_id).collect())
 }
 
+/// Gives a standby the time to replace the copies of topics that its primary has created again.
+pub async fn await_recreated(client: &Client, source: &Client) -> Result<(), AdminError> {
+    let clock = client.host.clock();
+    let replaced = WaitLimit { timeout: Some(ADDED_WITHIN) }.deadline(clock.now());
+    loop {
+        // The comparison names what the user may not read.
+        let outdated = recreated(client, &source.metadata(None).await?.topics).await.unwrap_or_default();
+        if outdated.is_empty() || !replaced.pause(clock, Duration::ZERO).await {
+            return Ok(());
+        }
+    }
+}
+
 pub async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, AdminError> {
     Ok(counterpart(client, topic).await? == Counterpart::CutOver)
 }

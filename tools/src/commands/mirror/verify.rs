@@ -53,6 +53,9 @@ pub(super) async fn run(
         true => None,
         false => Some(mirror(client, &args.name).await?),
     };
+    if args.wait && mirror.is_some() {
+        source::await_recreated(client, &source).await?;
+    }
     let (known, not_copied) = match &mirror {
         None => (all_known(client, &deadline).await?, NotCopied::default()),
         Some(mirror) => source::compare(client, &source, mirror, &args.topics, &deadline).await?,
