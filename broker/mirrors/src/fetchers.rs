@@ -331,7 +331,13 @@ async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result
     if !item.followed.partition.has_all_followers() {
         return Err(NotCopied::ReplicaMissing);
     }
-    mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await
+    let skip = mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await?;
+    if copying.status.begin_again(item.id()) {
+        let why = "the copy starts again, because a fetch or a pause took longer than delete.retention.ms; if that \
+                   repeats, raise that setting at the source, or the mirror's bytes.per.second.max";
+        return Err(NotCopied::Stopped(CopyState::Waiting(why.to_owned())));
+    }
+    Ok(skip)
 }
 
 /// Why a copy made no progress.
@@ -404,6 +410,8 @@ async fn is_outdated(copying: &Copying, item: &CopyItem, data: &PartitionData) -
     let clock = context.host.clock();
     let progress = copying.status.progress(partition.id);
     let paused_ms = match progress.and_then(|progress| progress.current) {
+        // A primary keeps the tombstones that its standby lacks. Only a log from an older disk can have missed some.
+        Some(_) if copying.standby.is_some() => 0,
         Some(previous) => paused_ms_between(previous, item.requested_at..clock.now()),
         // This broker has not copied the partition since the mirror started.
         None => {

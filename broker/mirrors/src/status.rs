@@ -280,6 +280,14 @@ impl MirrorStatus {
         has_changed
     }
 
+    /// Forgets the progress of a copy that was emptied. Returns whether it was running, but had never been complete.
+    pub(super) fn begin_again(&self, id: PartitionId) -> bool {
+        let mut copies = self.copies.lock();
+        let Some(progress) = copies.get_mut(&id) else { return false };
+        progress.goal = None;
+        progress.complete_at.take().is_none() && progress.current.is_some()
+    }
+
     /// Records a fetch. The source ends at `source_end` and the copy at `end`. `came` counts the bytes and offsets
     /// received.
     pub(super) fn copied(

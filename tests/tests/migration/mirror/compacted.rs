@@ -80,3 +80,25 @@ fn delete_a_key_during_a_pause(default_policy: &str, own_policy: &[&str]) {
     let output = weir(&here, &["mirror", "verify", "m", "--from", &from]);
     assert_eq!(output.code, 0, "{}", output.err);
 }
+
+#[test]
+fn a_copy_that_is_too_slow_for_its_tombstones_says_what_helps() {
+    let (source, here) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), here.bootstrap());
+    weir(
+        &there,
+        &["topic", "create", "table", "-c", "cleanup.policy=compact", "-c", "delete.retention.ms=1"],
+    )
+    .out();
+    let records: String = (0..24).map(|key| format!("{key}:{}\n", "x".repeat(500_000))).collect();
+    tests::command::weir_with_input(&there, "produce table -p 0 -k :", &records).out();
+    let from = source_file(source.dir.path(), &there);
+    let throttle = "bytes.per.second.max=500000";
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "table", "--set", throttle]).out();
+    WAIT.until("the obstacle is shown", || {
+        let output = weir(&here, &["mirror", "describe", "m"]);
+        (output.out + &output.err).contains("raise that setting at the source")
+    });
+    weir(&here, &["config", "delete", "mirror", "m", "bytes.per.second.max"]).out();
+    weir(&here, &["mirror", "verify", "m", "--from", &from, "--wait"]).out();
+}

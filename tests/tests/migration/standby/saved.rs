@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use protocol::batch::Compression;
 use serde_json::json;
-use tests::process::runtimes;
+use tests::process::{runtimes, signal};
 
 use super::{Site, WAIT, mirrored};
 
@@ -89,4 +89,29 @@ fn a_primary_keeps_a_tombstone_until_its_standby_has_it() {
 
     fail_over_and_replay(&west);
     compact_until_gone(&west, "gone=");
+}
+
+#[test]
+fn a_standby_keeps_its_compacted_copy_through_an_outage_of_the_link() {
+    let [east, west] = mirrored("--standby", &["log.cleaner.backoff.ms=100"]);
+    east.run(
+        "topic create table -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 \
+         -c delete.retention.ms=0",
+    );
+    let list = "consume table -f earliest -e --format %k=%V,";
+    east.run("produce table --key gone -v x");
+    west.await_text(list, "gone=1", true);
+
+    signal(west.node.pid(), "-STOP");
+    let stopped = std::time::Instant::now();
+    east.run("produce table --key gone --tombstone");
+    WAIT.every_ms(200).until("the primary has a gap, and the pause counts", || {
+        east.run("produce table --key filler -v x");
+        stopped.elapsed().as_secs() >= 3 && east.run(list).matches("filler").count() <= 3
+    });
+    east.run("produce table --key last -v x");
+    signal(west.node.pid(), "-CONT");
+    west.await_text(list, "last=1", true);
+    assert!(!west.run(list).ends_with("gone=1,"));
+    assert_eq!(west.cli.rows("storage stray list", &["name"]), json!([]));
 }
