@@ -14,6 +14,7 @@ use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::{ErrorCode, Str, bounds};
 use replica::partition::Partition;
+use wire::client::Cluster;
 
 use super::copying::Copying;
 use super::fetch::CopyItem;
@@ -35,7 +36,7 @@ pub(super) struct LogStarts {
 
 /// The retention of a topic at the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct SourceRetention {
+pub(super) struct SourceRetention {
     /// `cleanup.policy` has `delete`.
     deletes: bool,
     /// -1: no limit.
@@ -45,7 +46,7 @@ struct SourceRetention {
 
 impl SourceRetention {
     /// Whether retention could have deleted records of this age and left `bytes_left` bytes.
-    fn explains(self, age_ms: i64, bytes_left: u64) -> bool {
+    pub(super) fn explains(self, age_ms: i64, bytes_left: u64) -> bool {
         let is_old = self.ms >= 0 && age_ms.saturating_add(CLOCKS_DIFFER_MS) >= self.ms;
         // Retention by size leaves at least `retention.bytes`, but `bytes_left` is only an estimate.
         let is_large = u64::try_from(self.bytes).is_ok_and(|bytes| bytes_left >= bytes / 2);
@@ -124,7 +125,7 @@ async fn outlives_source(
     let offsets = partition.offsets();
     let share =
         (offsets.log_end.0 - start.0) as f64 / (offsets.log_end.0 - offsets.log_start.0).max(1) as f64;
-    let retention = source_retention(copying, &partition.topic).await?;
+    let retention = source_retention(&copying.source, &partition.topic).await?;
     Ok(retention.explains(age_ms, (size_bytes as f64 * share) as u64))
 }
 
@@ -136,7 +137,7 @@ fn age_ms_max(now: TimeBounds, time_ms: Option<i64>) -> Result<i64, SyncError> {
     Ok(now.latest_ms.saturating_sub(time_ms.ok_or(SyncError::UnknownAge)?))
 }
 
-async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetention, SyncError> {
+pub(super) async fn source_retention(source: &Cluster, topic: &Str) -> Result<SourceRetention, SyncError> {
     let names = ["cleanup.policy", "retention.ms", "retention.bytes"];
     let resource = DescribeConfigsResource {
         resource_type: TOPIC,
@@ -145,7 +146,7 @@ async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetent
         ..Default::default()
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = copying.source.call_any(&request, true).await?;
+    let response = source.call_any(&request, true).await?;
     let reported = response.results.into_iter().next().unwrap_or_default();
     match ErrorCode::from_code(reported.error_code) {
         ErrorCode::None => {}

@@ -157,7 +157,9 @@ impl Rejoin {
         let image = self.context.metadata.applied();
         let mut led = self.context.replicas.all();
         led.retain(|it| it.role() == Role::Leader && self.mirror.pairs_topic(&image, &it.topic));
-        let comparisons: Vec<_> = led.iter().map(|it| Box::pin(comparison::compare(&primary, it))).collect();
+        let now_ms = self.context.host.clock().latest_ms();
+        let comparisons: Vec<_> =
+            led.iter().map(|it| Box::pin(comparison::compare(&primary, it, now_ms))).collect();
         let mut results = stream::iter(comparisons).buffered(COMPARISONS_AT_ONCE);
         let mut notes = Vec::new();
         while let Some(result) = results.next().await {
@@ -225,14 +227,17 @@ impl Rejoin {
         partition: &Arc<Partition>,
         leader_epoch: i32,
     ) -> Result<(), RejoinError> {
-        if let Some((tail, from)) = Box::pin(comparison::compare(primary, partition)).await? {
+        let clock = self.context.host.clock();
+        if let Some((tail, from)) =
+            Box::pin(comparison::compare(primary, partition, clock.latest_ms())).await?
+        {
             let _permit = self.saves.acquire().await;
             let records = match self.context.config.broken.rejoins_without_saving {
                 true => 0,
                 false => Box::pin(tail.save(&RejoiningLog(partition), primary, saved_in)).await?,
             };
             let saved = SavedEnd { leader_epoch, from, end: Offset(tail.offsets.end), commits: Vec::new() };
-            local_copy::cut_saved(partition, saved, self.context.host.clock().latest_ms()).await?;
+            local_copy::cut_saved(partition, saved, clock.latest_ms()).await?;
             let (topic, index) = &tail.partition;
             logging::info!(%topic, index, records, %saved_in, "saved and removed the records that the primary lacks");
         }

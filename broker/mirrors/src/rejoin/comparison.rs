@@ -12,6 +12,7 @@ use metadata::pair::calls::Failure;
 use metadata::pair::is_saved_topic;
 use metadata::pair::objects::calls::{ObjectCall, reply_in};
 use metadata::pair::taken_over::{self, TakenOver};
+use protocol::batch::batches;
 use protocol::ids::{Offset, PartitionId};
 use protocol::{CollectMap, ErrorCode};
 use replica::partition::Partition;
@@ -20,11 +21,13 @@ use wire::client::{Cluster, ClusterError, EARLIEST, FetchOptions, NamedPartition
 
 use super::RejoinError;
 use crate::local_copy::MirrorError;
+use crate::log_start::source_retention;
 
 /// The records to save, and the offset at which the log is cut. None if the mirror can continue the log.
 pub(super) async fn compare(
     primary: &Cluster,
     partition: &Arc<Partition>,
+    now_ms: i64,
 ) -> Result<Option<(Tail, Offset)>, RejoinError> {
     let mut epochs = partition.query_log(|log| log.leader_epochs().to_vec()).await?;
     let offsets = partition.leader_offsets().map_err(|_| MirrorError::Stale)?;
@@ -52,23 +55,46 @@ pub(super) async fn compare(
         return Ok(Some((tail, Offset::ZERO)));
     }
     // The primary forgets the epochs of deleted records, so the logs may diverge anywhere below its start.
-    if common <= primary.offset_for(&partition.topic, partition.id.partition, EARLIEST).await? {
+    let primary_start = primary.offset_for(&partition.topic, partition.id.partition, EARLIEST).await?;
+    if common <= primary_start {
         let tail = Tail { verified_from: common, ..tail };
         let tail = match stored_end(primary, partition.id).await? {
             Some((copied, failover_epoch)) => narrowed(tail, &epochs, copied, failover_epoch),
             None => tail,
         };
         return Ok(Some((tail, Offset::ZERO)));
-    } else if common == tail.offsets.end {
-        return Ok(None);
+    }
+    let has_start = tail.offsets.start <= primary_start
+        || expires(primary, partition, tail.offsets.start, now_ms).await?;
+    if common == tail.offsets.end {
+        return Ok((!has_start).then_some((Tail { offsets: common..common, ..tail }, Offset::ZERO)));
     }
     let options = FetchOptions { read_committed: true, max_wait: Duration::ZERO, ..FetchOptions::default() };
     let fetched = primary.fetch_existing(&partition.topic, partition.id.partition, common, options).await?;
     let stored = stored_end(primary, partition.id).await?;
     let tail = starting_at(tail, common, aborted(fetched.aborted, stored, &epochs));
     // Compaction may have replaced records of both clusters with records of the tail.
-    let is_intact = partition.checkpoint().cleaned_to <= common;
+    let is_intact = has_start && partition.checkpoint().cleaned_to <= common;
     Ok(Some((tail, if is_intact { Offset(common) } else { Offset::ZERO })))
+}
+
+/// Whether the primary's retention is about to delete its records below `start` too. Otherwise this log has purged them
+/// after the primary last copied it.
+async fn expires(
+    primary: &Cluster,
+    partition: &Partition,
+    start: i64,
+    now_ms: i64,
+) -> Result<bool, RejoinError> {
+    let Ok(retention) = source_retention(primary, &partition.topic).await else { return Ok(false) };
+    let options = FetchOptions { max_bytes: 1, max_wait: Duration::ZERO, ..FetchOptions::default() };
+    let fetched =
+        primary.fetch_existing(&partition.topic, partition.id.partition, start - 1, options).await?;
+    let Some(Ok(last)) = batches(fetched.records.to_bytes().unwrap_or_default()).next() else {
+        return Ok(false);
+    };
+    Ok(retention
+        .explains(now_ms.saturating_sub(last.header.max_timestamp), partition.total_bytes().unwrap_or(0)))
 }
 
 /// What the last fail-over has taken over of a partition, and the first leader epoch after it.
