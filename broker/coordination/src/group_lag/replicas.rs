@@ -162,7 +162,9 @@ pub async fn leader_offsets(
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
         {
-            elsewhere.entry(registered.leader).or_default().entry(partition).or_default();
+            // A leader reports its log start only with the backlog of a reader.
+            let at_end = GroupPosition { offset: i64::MAX, ..GroupPosition::default() };
+            elsewhere.entry(registered.leader).or_default().insert(partition, vec![at_end]);
         }
     }
     let response = query_leaders(group_lag, &image, elsewhere).await;

@@ -6,6 +6,7 @@
 //! **Invariant:** the caller changes the log only through a [`LockedCopy`], which holds the same lock as role changes.
 
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::Fs;
@@ -17,6 +18,9 @@ use storage::{Appended, Authority, Log, PurgeRule, Retention};
 
 use super::follower::begin_within_batch;
 use super::{Partition, Role, State};
+
+/// Three times the default interval at which retention is applied.
+const FIRST_DELETIONS_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// The part of [`State`] that a copy uses.
 #[derive(Debug, Default)]
@@ -184,12 +188,23 @@ impl State {
         PurgeRule { grace, retention, now_ms }
     }
 
-    /// Call this before `new` takes effect.
+    /// Call this before `new` takes effect. A primary also remembers its retention, because a switchover may follow.
     pub(super) fn remember_retention(&mut self, new: &TopicSettings) {
-        if self.settings().is_some_and(|old| old.retention != new.retention && !old.purge_grace.is_zero()) {
-            let rule = self.purge_rule();
-            self.copy.former_retention = Some(Box::new((rule.retention, rule.now_ms)));
-        }
+        let former = match self.settings() {
+            Some(old) if old.retention != new.retention => {
+                let rule = self.purge_rule();
+                let old = old.retention.unwrap_or_default();
+                (if rule.grace.is_zero() { old } else { rule.retention }, self.context.clock.latest_ms())
+            }
+            // The retention before the start is unknown, so the first deletions count as purges.
+            None if !new.purge_grace.is_zero() && self.offsets.log_end > Offset::ZERO => {
+                let elapsed = new.purge_grace.saturating_sub(FIRST_DELETIONS_WITHIN);
+                let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
+                (Retention::default(), self.context.clock.latest_ms().saturating_sub(elapsed_ms))
+            }
+            _ => return,
+        };
+        self.copy.former_retention = Some(Box::new(former));
     }
 
     pub(super) fn is_copy(&self) -> bool {

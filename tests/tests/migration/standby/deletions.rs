@@ -1,7 +1,7 @@
 //! Tests that a standby shows what its primary shows, and that it can give back what the primary has deleted.
 
 use serde_json::{Value, json};
-use tests::command::{Cli, weir_json};
+use tests::command::{Cli, weir_json, weir_with_input};
 use tests::process::{Node, requests};
 
 use super::{SMALL, Site, WAIT, mirrored};
@@ -250,16 +250,22 @@ fn purged_records_leave_their_topic_and_can_be_adopted_as_another_one() {
     assert_eq!(adopt("overtaken", 9), ["d"]);
 }
 
+/// A primary with the empty topic `t`, and the nodes of its standby.
+fn standby_of_three() -> (Node, Vec<Node>) {
+    let east = Node::cluster(1, &[&["cluster.id=east"][..], &SMALL].concat()).remove(0);
+    let nodes =
+        Node::cluster(3, &[&["cluster.id=west", "default.replication.factor=3"][..], &SMALL].concat());
+    Cli(east.bootstrap()).create("t", 1);
+    let file = east.dir.path().join("link.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", east.bootstrap())).unwrap();
+    Cli(nodes[0].bootstrap()).run(&format!("mirror create dr --standby --from {}", file.display())).out();
+    (east, nodes)
+}
+
 #[test]
 fn saved_records_get_a_replica_on_a_broker_that_is_down_during_the_rejoin() {
-    let east = Node::cluster(1, &[&["cluster.id=east"][..], &SMALL].concat()).remove(0);
-    let mut nodes =
-        Node::cluster(3, &[&["cluster.id=west", "default.replication.factor=3"][..], &SMALL].concat());
+    let (east, mut nodes) = standby_of_three();
     let (primary, west) = (Cli(east.bootstrap()), Cli(nodes[0].bootstrap()));
-    primary.create("t", 1);
-    let file = east.dir.path().join("link.properties");
-    std::fs::write(&file, format!("bootstrap.servers={}", primary.0)).unwrap();
-    west.run(&format!("mirror create dr --standby --from {}", file.display())).out();
     primary.produce("t", 0..2);
     west.await_rows("topic offsets t", &["offsets"], &json!([[1], [1]]));
     west.run("mirror pause dr").out();
@@ -272,4 +278,72 @@ fn saved_records_get_a_replica_on_a_broker_that_is_down_during_the_rejoin() {
     WAIT.until("the saved records have three replicas", || {
         nodes[0].leader_and_isr("_weir_saved_2").is_some_and(|(_, in_sync)| in_sync == 3)
     });
+}
+
+#[test]
+fn a_rejoin_gets_back_the_records_of_a_purge_that_the_standby_has_missed() {
+    let [east, west] = mirrored("--standby", &[]);
+    west.run("mirror pause dr");
+    east.run("topic delete-records t --before 3");
+    east.run("produce t -p 0 -v lost");
+    west.run("mirror failover dr --force --execute");
+    west.run("mirror rejoin dr --execute");
+    assert_eq!(west.cli.rows("mirror replay dr", &["topic", "records"]), json!([["t", 1]]));
+    east.cli.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
+    assert_eq!(values(&east, "t"), values(&west, "t"));
+}
+
+#[test]
+fn a_shortened_retention_is_a_purge_also_after_a_switchover_or_a_restart() {
+    for restarts in [false, true] {
+        let [east, mut west] = mirrored("--standby", &["log.initial.task.delay.ms=3600000"]);
+        let former = values(&east, "t");
+        east.run("config set topic t retention.ms=1");
+        west.await_text("config describe topic t", "retention.ms", true);
+        let (primary, standby) = if restarts {
+            west.node.stop();
+            west.node.launch();
+            (&east, &west)
+        } else {
+            west.run("mirror switchover dr --execute");
+            (&west, &east)
+        };
+        // The standby cannot tell this from the work of retention.
+        primary.run("topic delete-records t --before latest");
+        standby.cli.await_rows("topic offsets t", &["offsets"], &json!([[0], [0]]));
+        assert_eq!(adopt_purge(standby, "saved", 5), former);
+    }
+}
+
+#[test]
+fn three_brokers_give_back_a_purge_by_its_name_and_a_deleted_topic_without_it() {
+    let (east, nodes) = standby_of_three();
+    let (primary, west) = (Cli(east.bootstrap()), Cli(nodes[0].bootstrap()));
+    primary.run("topic create wide -p 3").out();
+    for partition in 0..3 {
+        weir_with_input(&primary.0, &format!("produce wide -p {partition}"), "a\nb\nc\n").out();
+    }
+    west.await_rows("topic offsets wide", &["offsets"], &json!([[3], [3], [3]]));
+    primary.run("topic delete-records wide --before 2").out();
+    west.await_rows("storage stray list", &["topic_state"], &json!(vec![["purged"]; 9]));
+    let name = west.rows("storage stray list", &["name"])[0][0].as_str().unwrap().to_owned();
+    west.run(&format!("storage stray adopt {name} --topic saved --execute")).out();
+    assert!(west.run("consume saved -f earliest -e").out().starts_with("a\nb\n"));
+
+    primary.run("topic delete wide").out();
+    WAIT.until("the topic is kept", || west.run("storage stray list").out().matches(" deleted").count() == 9);
+    west.run("config delete topic wide weir.mirror").out();
+    assert_eq!(west.run("consume wide -f earliest -e").out(), "c\nc\nc\n");
+}
+
+#[test]
+fn verify_waits_for_the_copy_of_a_recreated_topic() {
+    let [east, west] = mirrored("--standby", &[]);
+    let link = east.node.dir.path().join("link.properties");
+    for partitions in [3, 2, 1] {
+        east.run("topic delete t");
+        east.run(&format!("topic create t -p {partitions}"));
+        east.run("produce t -v new");
+        west.run(&format!("mirror verify dr --wait --from {}", link.display()));
+    }
 }

@@ -68,7 +68,9 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
             Ok(output)
         }
         StrayCommand::Adopt { names, topic, replace, execute, .. } => {
-            adopt::run(client, found.named(&names)?, topic.as_deref(), replace, execute).await
+            let mut strays = found.named(&names)?;
+            strays.dedup_by(|a, b| is_same_purge(&a.log, &b.log));
+            adopt::run(client, strays, topic.as_deref(), replace, execute).await
         }
         StrayCommand::Discard { names, topic, execute, .. } => {
             let strays = match &topic {
@@ -86,6 +88,14 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
 fn is_of_topic(log: &StrayLog, topic: &str) -> bool {
     const FILE_NAME_BYTES_MAX: usize = 255;
     log.topic == *topic || log.name.len() == FILE_NAME_BYTES_MAX && topic.starts_with(log.topic.as_str())
+}
+
+/// Whether two replicas have kept the same records. The name contains their offsets.
+fn is_same_purge(one: &StrayLog, other: &StrayLog) -> bool {
+    let is_readable_purge = |log: &StrayLog| log.is_purged && log.failure.is_empty();
+    is_readable_purge(one)
+        && is_readable_purge(other)
+        && (&one.name, one.topic_id) == (&other.name, other.topic_id)
 }
 
 impl Found {
@@ -154,18 +164,16 @@ impl Found {
                 it.log.name == **name
                     || format!("{}/{}", it.log.log_dir, it.log.name) == *name.trim_end_matches('/')
             };
-            match self.strays.iter().filter(is_named).collect::<Vec<_>>()[..] {
-                [one] if strays.iter().any(|it| it.broker == one.broker && it.log == one.log) => {}
-                [one] => strays.push(one.clone()),
-                [] => {
-                    let gaps: String = self.gaps.iter().flat_map(|gap| ["\n", gap]).collect();
-                    return Err(format!("no stray log is named {name}; see `weir storage stray list`{gaps}"));
-                }
-                _ => {
-                    return Err(format!(
-                        "several stray logs are named {name}; use --broker, or the whole path"
-                    ));
-                }
+            let named: Vec<&Stray> = self.strays.iter().filter(is_named).collect();
+            let Some((first, others)) = named.split_first() else {
+                let gaps: String = self.gaps.iter().flat_map(|gap| ["\n", gap]).collect();
+                return Err(format!("no stray log is named {name}; see `weir storage stray list`{gaps}"));
+            };
+            if !others.iter().all(|it| is_same_purge(&first.log, &it.log)) {
+                return Err(format!("several stray logs are named {name}; use --broker, or the whole path"));
+            }
+            if !strays.iter().any(|it| it.broker == first.broker && it.log == first.log) {
+                strays.extend(named.into_iter().cloned());
             }
         }
         Ok(strays)
