@@ -36,7 +36,7 @@ pub enum Mode {
 }
 
 /// A key has at least one field, and its values are neither null nor nested. Its fields are in the order of
-/// `key.fields`, or else sorted by name. They have the case that they have in the record.
+/// `key.fields`, or else sorted by name.
 #[derive(Debug, PartialEq)]
 pub enum Change<'a> {
     Append {
@@ -99,10 +99,9 @@ impl Changes {
         self.decimals
     }
 
-    /// The key of a document is its id, so the row need not have it. Names that differ in case are different fields.
-    pub fn for_documents(mut self, has_key: bool) -> Changes {
-        self.keys.is_in_row = has_key;
-        self.keys.ignores_case = false;
+    /// The key of a document is its id, so it is not added to the row.
+    pub fn for_documents(mut self) -> Changes {
+        self.keys.is_in_row = false;
         self
     }
 

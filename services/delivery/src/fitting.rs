@@ -31,12 +31,8 @@ pub(crate) fn declarations(options: &mut Options) -> Result<Declarations, Settin
     let mut declarations = Declarations::parse(&text)
         .map_err(|why| SettingError::invalid(COLUMN_TYPES.name, format!("is invalid: {why}")))?;
     declarations.rounds = options.share(&ROUNDING)?.unwrap_or(false);
-    declarations.ignores_case = ignores_case(options)?;
+    declarations.ignores_case = options.share(&IGNORES_CASE)?.unwrap_or(options.has_new_defaults());
     Ok(declarations)
-}
-
-pub(crate) fn ignores_case(options: &mut Options) -> Result<bool, SettingError> {
-    Ok(options.share(&IGNORES_CASE)?.unwrap_or(options.has_new_defaults()))
 }
 
 /// Call it before `mode` is taken.

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use rows::{Row, RowError, Value};
 
-use super::value_bytes;
+use super::{field, value_bytes};
 use crate::batch::{Decoder, Record};
 
 /// PostgreSQL's limit for an index.
@@ -24,7 +24,6 @@ pub(super) struct Keys {
     /// The record's key replaces a different one in the value.
     pub(super) prefers_record: bool,
     pub(super) is_in_row: bool,
-    pub(super) ignores_case: bool,
 }
 
 impl Keys {
@@ -45,11 +44,6 @@ impl Keys {
                 && value.text().contains('\0')
             {
                 *value = Value::Bytes(value_bytes(value).into_owned().into());
-            }
-            for (name, value) in key.iter_mut().filter(|it| it.0 != WHOLE_KEY) {
-                if let Some((own, _)) = self.find(row, name).filter(|it| is_same(&it.1, value)) {
-                    name.clone_from(own);
-                }
             }
             key
         } else {
@@ -73,7 +67,7 @@ impl Keys {
         record: &'a Record,
         row: &Row<'a>,
     ) -> Result<Row<'a>, RowError> {
-        let record_key = if self.fields.iter().any(|name| self.value(row, name).is_none()) {
+        let record_key = if self.fields.iter().any(|name| field(row, name).is_none()) {
             self.record_key(decoder, record)?
         } else if self.is_checked || self.prefers_record {
             // A tombstone with an unreadable key is rejected itself.
@@ -83,7 +77,7 @@ impl Keys {
         };
         let mut key = Row::new();
         for name in &self.fields {
-            let value = match (self.value(row, name), self.value(&record_key, name)) {
+            let value = match (field(row, name), field(&record_key, name)) {
                 (Some(own), Some(other)) if self.prefers_record && !is_same(own, other) => other,
                 (Some(own), Some(other)) if self.is_checked && !is_same(own, other) => {
                     return Err(RowError(format!(
@@ -95,23 +89,9 @@ impl Keys {
                 (Some(value), _) | (None, Some(value)) => value,
                 (None, None) => return Err(RowError(format!("the key field {name:?} is missing or null"))),
             };
-            let found = self.find(row, name).or_else(|| self.find(&record_key, name));
-            key.push((found.expect("one of them has the value").0.clone(), value.clone()));
+            key.push((Cow::Owned(name.clone()), value.clone()));
         }
         Ok(key)
-    }
-
-    /// The field with this name, or else one that differs in case, if the settings allow it.
-    fn find<'r, 'a>(&self, row: &'r Row<'a>, name: &str) -> Option<&'r (Cow<'a, str>, Value<'a>)> {
-        let is_similar =
-            |own: &str| rows::is_equal_without_case(own, name) && !self.fields.iter().any(|it| it == own);
-        let exact = row.iter().find(|it| it.0 == name);
-        exact.or_else(|| row.iter().find(|it| self.ignores_case && is_similar(&it.0)))
-    }
-
-    /// None if the field is missing or null.
-    fn value<'r, 'a>(&self, row: &'r Row<'a>, name: &str) -> Option<&'r Value<'a>> {
-        self.find(row, name).map(|it| &it.1).filter(|it| !it.is_null())
     }
 
     /// A key without fields gets the name of the only key field.
@@ -158,9 +138,8 @@ impl Keys {
 
     /// Debezium reports a change of its own key as a deletion and an insertion, but it does not know `key.fields`.
     pub(super) fn check_unchanged(&self, before: &Row<'_>, after: &Row<'_>) -> Result<(), RowError> {
-        let differs = |name: &&String| {
-            self.value(before, name).zip(self.value(after, name)).is_some_and(|(a, b)| a != b)
-        };
+        let differs =
+            |name: &&String| field(before, name).zip(field(after, name)).is_some_and(|(a, b)| a != b);
         self.fields.iter().find(differs).map_or(Ok(()), |name| {
             Err(RowError(format!(
                 "the update changes the key field {name:?}, which would leave the former row"

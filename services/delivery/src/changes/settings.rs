@@ -97,7 +97,6 @@ impl Changes {
             is_checked: checks_keys && tombstones == Handling::Apply,
             prefers_record: key_check == Some(KeyCheck::Record),
             is_in_row: true,
-            ignores_case: crate::fitting::ignores_case(options)?,
         };
         let truncates = if is_new || keeps_positions { Handling::Apply } else { Handling::Reject };
         Ok(Changes {

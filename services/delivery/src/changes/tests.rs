@@ -117,7 +117,7 @@ fn an_upsert_and_its_tombstone_have_the_same_key() {
 
 #[test]
 fn a_document_does_not_gain_its_key() {
-    let documents = changes(&[("mode", "upsert")]).for_documents(false);
+    let documents = changes(&[("mode", "upsert")]).for_documents();
     for value in [r#"{"a":1}"#, r#"{"key":"own"}"#] {
         assert_eq!(shown(&documents, &record(Some("k"), Some(value))), format!("upsert {value} "));
     }
@@ -344,21 +344,4 @@ async fn an_array_that_debezium_can_erase_needs_a_decision() {
     for (setting, op, kind) in [(keep, "c", "double"), (keep, "u", "int32"), (NEW, "u", "double")] {
         assert_eq!(result(setting, op, kind, json!(null)).await, r#"upsert {"key":"k","a":null} "#);
     }
-}
-
-#[test]
-fn key_fields_follow_the_setting_for_the_case_of_names() {
-    let upsert = [NEW, ("mode", "upsert"), ("key.fields", "ID")];
-    for key in [None, Some("7"), Some(r#"{"Id":7}"#)] {
-        assert_eq!(change(&upsert, key, Some(r#"{"id":7}"#)), r#"upsert {"id":7} "#);
-    }
-    assert_eq!(change(&upsert, Some(r#"{"id":7}"#), None), r#"delete {"id":7}"#);
-    assert_eq!(change(&upsert, Some("7"), Some(r#"{"id":1,"ID":7}"#)), r#"upsert {"id":1,"ID":7} "#);
-    assert!(change(&upsert, Some("8"), Some(r#"{"id":7}"#)).contains("differs"));
-    assert_eq!(change(&upsert[..2], Some(r#"{"ID":7}"#), Some(r#"{"id":7}"#)), r#"upsert {"id":7} "#);
-    let exact = [&upsert[..], &[("names.ignore.case", "false")]].concat();
-    assert!(change(&exact, None, Some(r#"{"id":7}"#)).contains("is missing"));
-    let update = r#"{"op":"u","before":{"id":1},"after":{"id":2}}"#;
-    let debezium = [NEW, ("mode", "debezium"), ("key.fields", "ID")];
-    assert!(change(&debezium, None, Some(update)).contains("changes the key field"));
 }

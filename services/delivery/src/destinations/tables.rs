@@ -189,7 +189,6 @@ impl Table {
         record: &'a Record,
     ) -> Result<(Change<'a>, Position), RowError> {
         let (mut change, position) = rules.changes.ordered(decoder, record)?;
-        self.match_key(&mut change);
         let (key, row, schema) = match &mut change {
             Change::Append { row, columns } => (&[][..], row, columns),
             Change::Upsert { key, row, columns, .. } => (&key[..], row, columns),
@@ -208,25 +207,6 @@ impl Table {
         }
         dialect.spread(self, rules, row);
         Ok((change, position))
-    }
-
-    /// Release 0.3 may have given the key `ID` and the field `id` a column each. Both get the value.
-    fn match_key(&self, change: &mut Change<'_>) {
-        let (key, mut row) = match change {
-            Change::Upsert { key, row, .. } => (key, Some(row)),
-            Change::Delete { key } => (key, None),
-            _ => return,
-        };
-        for (name, value) in key {
-            if self.position(name).is_some_and(|at| !self.is_key(at))
-                && let Some(column) = self.key.iter().find(|it| rows::is_equal_without_case(it, name))
-            {
-                *name = column.clone().into();
-                if let Some(row) = row.as_mut().filter(|row| rows::field(row, column).is_none()) {
-                    row.push((name.clone(), value.clone()));
-                }
-            }
-        }
     }
 
     /// See `Destination::check_declarations`. The types of the user's own columns are their choice.
@@ -270,12 +250,6 @@ impl Table {
     /// The name of the column that `find` returns, or else `name`.
     pub(super) fn column_name<'n>(&'n self, rules: &Rules, name: &'n str) -> &'n str {
         self.find(rules, name).map_or(name, |at| &self.columns[at].name)
-    }
-
-    /// The columns of `key.fields` in their order, or else those of the table's key.
-    pub(super) fn key_columns<'n>(&'n self, rules: &'n Rules) -> impl Iterator<Item = &'n str> {
-        let fields = Some(rules.changes.key_fields()).filter(|it| !it.is_empty()).unwrap_or(&self.key);
-        fields.iter().map(|name| self.column_name(rules, name))
     }
 
     pub(super) fn exists(&self) -> bool {

@@ -79,12 +79,6 @@ fn tombstone_first() -> [Batch; 2] {
     [tombstone, keyed_batch(1, &["4|", r#"5|{"id":5}"#, r#"6|{"id":6}"#])]
 }
 
-/// Upserts whose key has another case than `key.fields`. Only the row with `n` = 3 stays.
-fn keys_in_other_case() -> ([(&'static str, &'static str); 3], Batch) {
-    let lines = [r#"7|{"id":7,"n":1}"#, r#"{"id":8}|{"Id":8,"n":2}"#, r#"7|{"ID":7,"n":3}"#, "8|"];
-    ([NEW, ("mode", "upsert"), ("key.fields", "ID")], keyed_batch(0, &lines))
-}
-
 /// The batch with a decoder that applies the `column.types` of these settings.
 async fn declared(settings: &[(&str, &str)], batch: Batch) -> Batch {
     let settings = Settings::new(&mut Options::new(settings.iter().copied())).unwrap();

@@ -312,18 +312,3 @@ async fn duckdb_returns_each_value_of_parquet_files_or_the_delivery_names_its_fi
     check_files("duckdb", |url| open(objects::open, url, &[NEW, ("format", "parquet")], &context(&[url])))
         .await;
 }
-
-#[tokio::test]
-async fn key_fields_match_the_columns_of_iceberg_without_case() {
-    let Some(python) = software("pyiceberg") else { return };
-    let directory = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", directory.path().display());
-    let (settings, batch) = crate::sinks::keys_in_other_case();
-    let mut destination = open(iceberg::open, &format!("iceberg+{url}"), &settings, &context(&[&url]));
-    assert_eq!(destination.write(&batch).await, Ok(vec![]));
-    let read =
-        Command::new(python).args(["tests/sinks/values.py", "pyiceberg"]).arg(directory.path()).output();
-    let mut row: BTreeMap<String, Value> = serde_json::from_slice(&read.unwrap().stdout).unwrap();
-    row.retain(|name, _| !name.starts_with("_kafka_"));
-    assert_eq!(json!(row), json!({"id": 7, "n": 3}));
-}

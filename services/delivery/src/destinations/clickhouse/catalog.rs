@@ -180,14 +180,14 @@ impl ClickHouse {
 
     fn check_upserts(&self, stored: &Stored, engine: &str) -> Result<(), Failure> {
         let table = &stored.table;
-        let mut wanted: Vec<_> = table.key_columns(&self.rules).collect();
-        wanted.sort_unstable();
+        let wanted = self.rules.changes.key_fields();
+        let is_key = |name: &String| table.find(&self.rules, name).is_some_and(|at| table.is_key(at));
         // An expression in the sorting key would merge the rows of different keys.
         let is_column = |part: &String| table.key.iter().any(|it| it == part || quoted(it, '`') == *part);
         let has_key = stored.sorting_key.iter().all(is_column)
             && !stored.key.is_empty()
             && stored.key.iter().all(|at| is_written(&table.columns[*at]))
-            && wanted == table.key;
+            && (wanted.is_empty() || wanted.len() == table.key.len() && wanted.iter().all(is_key));
         if !has_key || !engine.ends_with("ReplacingMergeTree") || self.is_exactly_once && !stored.has_versions
         {
             return Err(self.not_for_upserts());
@@ -267,8 +267,9 @@ impl ClickHouse {
         }
         let mut engine = "MergeTree ORDER BY tuple()".to_owned();
         if self.is_keyed() {
-            let key =
-                new.key_columns(&self.rules).map(|name| quoted(name, '`')).collect::<Vec<_>>().join(", ");
+            let fields =
+                Some(self.rules.changes.key_fields()).filter(|it| !it.is_empty()).unwrap_or(&new.key);
+            let key = fields.iter().map(|name| quoted(name, '`')).collect::<Vec<_>>().join(", ");
             engine = format!("ReplacingMergeTree({VERSION}, {DELETED}) ORDER BY ({key})");
             added.push(format!("{VERSION} UInt64, {DELETED} UInt8"));
             added.extend(self.rules.changes.keeps_positions().then(|| position_column(self.early_truncate)));

@@ -209,7 +209,7 @@ impl Documents {
         options: &mut Options,
         context: &Context,
     ) -> Result<Documents, SettingError> {
-        let changes = Changes::new(options)?;
+        let mut changes = Changes::new(options)?;
         let name = options.get(&INDEX)?;
         let index = parse_index(&name)?;
         if !name.contains("!{") {
@@ -234,8 +234,11 @@ impl Documents {
         if merges && !is_keyed {
             return Err(SettingError::conflict("update=merge needs mode=upsert or mode=debezium"));
         }
+        if !options.find(&HAS_KEY)?.unwrap_or(!options.has_new_defaults()) {
+            changes = changes.for_documents();
+        }
         Ok(Documents {
-            changes: changes.for_documents(options.find(&HAS_KEY)?.unwrap_or(!options.has_new_defaults())),
+            changes,
             index,
             routing,
             timestamp_field: options.find(&TIMESTAMP_FIELD)?,

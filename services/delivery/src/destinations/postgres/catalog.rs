@@ -274,7 +274,9 @@ impl Catalog {
         table: &Table,
         relation: &Relation,
     ) -> Result<Vec<String>, Failure> {
-        let mut key: Vec<_> = table.key_columns(&self.rules).map(str::to_owned).collect();
+        let column =
+            |name: &String| table.find(&self.rules, name).map_or(name, |at| &table.columns[at].name).clone();
+        let mut key: Vec<_> = self.rules.changes.key_fields().iter().map(column).collect();
         key.sort();
         if !relation.is_view {
             key = self.unique_index(connection, &key).await?;
@@ -336,7 +338,9 @@ impl Catalog {
         if stored.exists() {
             statements.extend(definitions.map(|column| format!("ALTER TABLE {table} ADD COLUMN {column}")));
         } else {
-            let key: Vec<_> = new.key_columns(&self.rules).map(quoted).collect();
+            let fields =
+                Some(self.rules.changes.key_fields()).filter(|it| !it.is_empty()).unwrap_or(&new.key);
+            let key: Vec<_> = fields.iter().map(|name| quoted(name)).collect();
             let key = (!key.is_empty()).then(|| format!("PRIMARY KEY ({})", key.join(", ")));
             let parts: Vec<_> = definitions.chain(key).collect();
             statements.push(format!("CREATE TABLE {table} ({})", parts.join(", ")));

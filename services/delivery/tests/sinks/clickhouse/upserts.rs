@@ -139,11 +139,3 @@ async fn a_placeholder_keeps_its_entry_in_the_overflow_column() {
         );
     }
 }
-
-#[tokio::test]
-async fn key_fields_match_without_case() {
-    let Some(server) = Server::start() else { return };
-    let (settings, batch) = crate::sinks::keys_in_other_case();
-    assert_eq!(server.open_with("t", &settings).write(&batch).await, Ok(vec![]));
-    assert_eq!(server.sql("SELECT id, n FROM t FINAL"), "7|3\n");
-}

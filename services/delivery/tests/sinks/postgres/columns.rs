@@ -364,21 +364,6 @@ async fn a_declaration_takes_effect_or_is_refused() {
 }
 
 #[tokio::test]
-async fn key_fields_match_without_case() {
-    let Some(server) = Server::start() else { return };
-    let (settings, batch) = crate::sinks::keys_in_other_case();
-    server.sql("CREATE TABLE own (id int PRIMARY KEY, n int)").await;
-    for table in ["created", "own"] {
-        assert_eq!(open(server.port, table, &settings).write(&batch).await, Ok(vec![]));
-        assert_eq!(server.sql(&format!("TABLE {table}")).await, "7|3");
-    }
-    server.sql(r#"CREATE TABLE twins ("ID" text PRIMARY KEY, id bigint)"#).await;
-    let batch = crate::sinks::keyed_batch(0, &[r#"7|{"id":7}"#, r#"8|{"id":8}"#, r#"{"id":8}|"#]);
-    assert_eq!(open(server.port, "twins", &settings).write(&batch).await, Ok(vec![]));
-    assert_eq!(server.sql("TABLE twins").await, "7|7");
-}
-
-#[tokio::test]
 async fn a_key_with_leading_zeros_does_not_replace_the_row_of_its_number() {
     let Some(server) = Server::start() else { return };
     let values = [r#"{"id":7,"name":"bolt"}"#, r#"{"id":"007","name":"nut"}"#];
