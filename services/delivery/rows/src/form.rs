@@ -26,7 +26,8 @@ impl Column {
         self.form == Form::Union || self.kind.children().iter().any(Column::has_union)
     }
 
-    /// Replaces each union in a value of this field with the value of its branch.
+    /// Replaces each union in a value of this field with the value of its branch. An object keeps the name of its branch
+    /// if another branch has objects too.
     pub fn unwrap_unions(&self, value: &mut Value<'_>) {
         match (&mut *value, &self.kind) {
             (Value::Struct(row), Type::Struct(fields)) => {
@@ -36,7 +37,11 @@ impl Column {
                         fields[at].unwrap_unions(part);
                     }
                 }
-                if let Some((_, chosen)) = row.pop_if(|_| self.form == Form::Union) {
+                let objects =
+                    fields.iter().filter(|it| matches!(it.kind, Type::Struct(_) | Type::Map(_))).count();
+                let is_distinct =
+                    |it: &Value<'_>| objects < 2 || !matches!(it, Value::Struct(_) | Value::Map(_));
+                if let Some((_, chosen)) = row.pop_if(|it| self.form == Form::Union && is_distinct(&it.1)) {
                     *value = chosen;
                 }
             }
@@ -135,5 +140,26 @@ fn converted(value: &Value<'_>, form: Form, kind: &Type) -> Option<Value<'static
         }
         (Form::Text, Value::String(text), Type::Bytes) => Some(Value::Bytes(text.as_bytes().to_vec().into())),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_of_several_records_keeps_the_name_of_its_branch() {
+        let record = |name| Column::new(name, Type::Struct(vec![Column::new("id", Type::Long)]));
+        let text = Column::new("string", Type::String);
+        for (branches, json, expected) in [
+            (vec![record("Card"), text.clone()], r#"{"Card":{"id":1}}"#, r#"{"id":1}"#),
+            (vec![record("Card"), record("Bank")], r#"{"Bank":{"id":1}}"#, r#"{"Bank":{"id":1}}"#),
+            (vec![record("Card"), record("Bank"), text], r#"{"string":"cash"}"#, r#""cash""#),
+        ] {
+            let union = Column { form: Form::Union, ..Column::new("p", Type::Struct(branches)) };
+            let mut value = crate::parse_json(json.as_bytes()).expect(json);
+            union.unwrap_unions(&mut value);
+            assert_eq!(value.to_json(), expected);
+        }
     }
 }
