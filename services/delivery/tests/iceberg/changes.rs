@@ -232,6 +232,21 @@ fn key_fields_must_be_the_identifier_fields_of_a_filled_table() {
 }
 
 #[test]
+fn a_declaration_is_refused_for_a_field_beside_the_column_of_its_twin() {
+    simulate(1, |_, context| async move {
+        let defaults = ("defaults", "0.3");
+        let rejections = open(&[defaults], &context).write(&one(0, json!({"e": "a", "E": "b"}))).await;
+        assert_eq!(rejections, Ok(Vec::new()));
+        let mut refusals = Vec::new();
+        for types in ["e:json", "E:json"] {
+            let settings = [defaults, ("column.types", types), ("schema.rewrite", "true")];
+            refusals.extend(open(&settings, &context).check_declarations().await.err());
+        }
+        assert!(matches!(&refusals[..], [it] if it.to_string().contains("rename the field")), "{refusals:?}");
+    });
+}
+
+#[test]
 fn the_positions_of_a_former_key_hold_back_no_change_of_another_key() {
     simulate(1, |_, context| async move {
         for (partition, timestamp_ms, key, value) in

@@ -211,6 +211,13 @@ impl<'a> Shape<'a> {
             (Type::Long, Type::Double) => old.id.is_some_and(|id| wide_ids.contains(&id)),
             _ => false,
         };
+        if let Some(twin) = self.settings.fitting.declared.iter().find(|it| self.twins.contains(&it.name)) {
+            return Err(Failure::Refused(format!(
+                "column.types would change the column of another field, whose name differs only in case from {:?}; \
+                 rename the field with jq",
+                twin.name
+            )));
+        }
         for column in &self.columns {
             let Some(wanted) = self.declared_type(column) else { continue };
             let fault = match self.declared(column) {
