@@ -308,7 +308,7 @@ fn a_shortened_retention_is_a_purge_also_after_a_switchover_or_a_restart() {
             west.run("mirror switchover dr --execute");
             (&west, &east)
         };
-        // The standby cannot tell this from the work of retention.
+        // To the standby, this looks like the work of retention.
         primary.run("topic delete-records t --before latest");
         standby.cli.await_rows("topic offsets t", &["offsets"], &json!([[0], [0]]));
         assert_eq!(adopt_purge(standby, "saved", 5), former);
