@@ -30,6 +30,8 @@ pub struct Options {
     optional: BTreeSet<String>,
     /// The names whose values have an invented part, because their topic or field is not known yet.
     examples: BTreeSet<&'static str>,
+    /// For a topic of a pattern: the parts of its name that are in the directories of its prefix.
+    pub(crate) topic_directory: Option<String>,
 }
 
 impl Options {

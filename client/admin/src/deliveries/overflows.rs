@@ -150,12 +150,14 @@ impl Description {
         if types.is_empty() {
             return format!("rename or convert the fields with jq, or run {dismiss}");
         }
+        let is_table = to.starts_with("iceberg");
+        let has_own_columns =
+            is_table || self.setting("prefix").rsplit_once('/').is_some_and(|it| it.0.contains("!{topic"));
         let topic = fields.iter().map(|it| &it.topic).find(|it| !it.is_empty());
-        let setting = match topic.filter(|_| self.settings.contains_key("topic.pattern")) {
+        let setting = match topic.filter(|_| has_own_columns && self.settings.contains_key("topic.pattern")) {
             Some(topic) => format!("column.types.{topic}"),
             None => "column.types".to_owned(),
         };
-        let is_table = to.starts_with("iceberg");
         let rewrite = if is_table { " --set schema.rewrite=true" } else { "" };
         // The setting of a topic replaces the one for all topics.
         let present = self.settings.get(&setting).map_or(self.setting("column.types"), String::as_str);
@@ -170,9 +172,17 @@ impl Description {
         let has_other_tables = ["to", "table"].iter().any(|it| self.setting(it).contains("!{field"));
         let columns =
             if has_other_tables { "these columns in all tables of the topic" } else { "the columns" };
+        // A rewrite ends only the counts of the tasks.
+        let is_resent = fields.iter().all(|it| it.topic.is_empty());
         let repair = match is_table {
+            true if is_resent => {
+                format!("to rewrite {columns} with all values, {action}; then run {dismiss}")
+            }
             true => format!("to rewrite {columns} with all values, {action}; to accept it, run {dismiss}"),
-            false => format!("to change the columns of later files, {action}; then run {dismiss}"),
+            false => format!(
+                "to change the columns of later files, {action} together with a new prefix, because one query cannot \
+                 read both types; then run {dismiss}"
+            ),
         };
         format!("{repair}. A field that cannot have a column, such as E beside e, needs another name from jq")
     }

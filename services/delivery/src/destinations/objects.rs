@@ -29,7 +29,7 @@ use crate::fitting;
 use crate::options::{Choice, Options, SettingError, Table, Text, settings};
 pub(crate) use file::HAS_FIXED_COLUMNS;
 use file::{File, Format};
-use shared_columns::{SharedColumns, table_directory};
+use shared_columns::SharedColumns;
 pub use store::credentials;
 pub(crate) use store::{STORE_SETTINGS, create, shared_bucket, test};
 
@@ -82,8 +82,7 @@ pub fn open(
     let format = Format::new(options)?;
     let shares_columns = matches!(format, Format::Parquet(..)) && options.has_new_defaults();
     let payload = Payload::new(format.is_raw(), options)?;
-    let prefix_text = options.get(&PREFIX)?;
-    let prefix = parse_prefix(&prefix_text, options)?;
+    let prefix = parse_prefix(&options.get(&PREFIX)?, options)?;
     context.allowed.check_below(url, &[prefix.fixed_directory()])?;
     let compile = |text: String| {
         Expression::compile_with_time(&text)
@@ -112,7 +111,7 @@ pub fn open(
         entropy: context.host.entropy().clone(),
         layout,
         declarations: shares_columns.then_some(declarations),
-        table_directory: table_directory(&prefix_text),
+        topic_directory: options.topic_directory.clone(),
         shared: None,
         progress: Progress::default(),
         last_key: None,
@@ -192,7 +191,7 @@ struct Objects {
     layout: Layout,
     /// Only if the files share their columns.
     declarations: Option<Declarations>,
-    table_directory: String,
+    topic_directory: Option<String>,
     /// As this task last read or stored them.
     shared: Option<SharedColumns>,
     progress: Progress,
@@ -405,7 +404,8 @@ impl Objects {
             return Ok(None);
         };
         let mut shared =
-            SharedColumns::load(&self.bucket, name, &self.table_directory, batch, declarations).await?;
+            SharedColumns::load(&self.bucket, name, self.topic_directory.as_deref(), batch, declarations)
+                .await?;
         shared.grow(batch, payload, fitting).await;
         Ok(Some(shared))
     }

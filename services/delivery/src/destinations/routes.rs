@@ -74,6 +74,7 @@ impl Routes {
                 "appends to tables that a field names cannot have on.reject=stop or reject.retry.time",
             ));
         }
+        check_shared_columns(of)?;
         let mut definition = of.clone();
         let tables_max = definition.options.get(&TABLES_MAX)? as usize;
         Ok(Some(Routes { definition, context: context.clone(), names, fields, tables_max }))
@@ -91,6 +92,8 @@ impl Routes {
         if let Some(own) = self.definition.by_topic.get(topic) {
             own.values.iter().for_each(|(name, value)| options.set(name, value));
         }
+        options.topic_directory =
+            self.definition.has_pattern().then(|| topic_directory(&self.definition, topic));
         for name in &self.names {
             let text = name.render(&self.definition.selection, topic, fields)?;
             if topic.is_empty() || name.has_fields() && fields.is_empty() {
@@ -135,6 +138,28 @@ impl Routes {
         let route = format!("{}/{}", plan.topic, fields.join("/"));
         Plan { delivery_id: Uuid(derived_id(plan.delivery_id.0, route.as_bytes())), ..plan.clone() }
     }
+}
+
+/// See `Options::topic_directory`. Other changes of the prefix keep the columns of Parquet files.
+fn topic_directory(of: &Definition, topic: &str) -> String {
+    let prefix = of.options.value("prefix").unwrap_or_default();
+    let directories = prefix.rsplit_once('/').map_or("", |(directories, _)| directories);
+    let parts = directories.split("!{topic").skip(1).map(|after| {
+        let group = after.strip_prefix(':').and_then(|it| it.split(['|', '}']).next()?.parse().ok());
+        of.selection.group(topic, group.unwrap_or(0)).unwrap_or_default()
+    });
+    parts.collect::<Vec<_>>().join("/")
+}
+
+/// One query reads the Parquet files of a directory, so a field must have one type in them.
+fn check_shared_columns(of: &Definition) -> Result<(), SettingError> {
+    let is_parquet = of.options.value("format").is_some_and(|it| it.trim().eq_ignore_ascii_case("parquet"));
+    if is_parquet && of.by_topic.keys().any(|topic| topic_directory(of, topic).is_empty()) {
+        return Err(SettingError::conflict(
+            "the Parquet files of these topics share their columns: use column.types without a topic, or prefix=!{topic}/",
+        ));
+    }
+    Ok(())
 }
 
 struct Routed {

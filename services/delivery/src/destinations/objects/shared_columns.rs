@@ -1,4 +1,4 @@
-//! The columns that all Parquet files of a delivery in one directory have in common, whatever their topics are. An
+//! The columns that all Parquet files of a delivery have in common, unless its topics have directories of their own. An
 //! object beside the files stores them.
 //!
 //! **Invariant:** a file is written only after its columns are stored. A stored column keeps its type, unless the user
@@ -13,29 +13,12 @@ use crate::batch::{Batch, Record, share_thread};
 use crate::destination::Failure;
 use crate::destinations::payload::{Payload, derived_id, documents};
 
-const TOPIC: &str = "!{topic}";
-
-/// The directories of a prefix that name a table. The others depend on the record, and are its partitions.
-pub(super) fn table_directory(prefix: &str) -> String {
-    let mut pieces = prefix.split("!{");
-    let mut glob = pieces.next().unwrap_or_default().to_owned();
-    for (expression, after) in pieces.filter_map(|piece| piece.split_once('}')) {
-        let other = if expression.contains('/') { "*/*" } else { "*" };
-        glob.extend([if expression == "topic" { TOPIC } else { other }, after]);
-    }
-    let names = super::directory_of(&glob).split_inclusive('/');
-    names
-        .filter(|name| name.contains(TOPIC) || !name.contains('*'))
-        .collect::<String>()
-        .trim_matches('/')
-        .to_owned()
-}
-
 #[derive(Serialize, Deserialize)]
 struct Document {
     /// The delivery has files from before this document, in which integers have the type long.
     keeps_integers: bool,
     columns: Vec<StoredColumn>,
+    #[serde(default)]
     twins: Vec<String>,
 }
 
@@ -79,15 +62,15 @@ pub(super) struct SharedColumns {
 }
 
 impl SharedColumns {
-    /// `name` is that of the delivery in its keys. `directory` is from `table_directory`.
+    /// `name` is that of the delivery in its keys. See `Options::topic_directory`.
     pub(super) async fn load(
         bucket: &Bucket,
         name: &str,
-        directory: &str,
+        topic_directory: Option<&str>,
         batch: &Batch,
         declarations: &Declarations,
     ) -> Result<SharedColumns, Failure> {
-        let directory = directory.replace(TOPIC, &batch.plan.topic);
+        let directory = topic_directory.unwrap_or(&batch.plan.topic);
         // Readers skip names that start with an underscore.
         let key = format!("_weir-columns-{name}-{:016x}", derived_id(0, directory.as_bytes()) as u64);
         let Some(object) = bucket.get(&key).await.map_err(failure)? else {

@@ -209,27 +209,12 @@ async fn a_field_that_has_occurred_beside_its_twin_never_takes_its_column_again(
 }
 
 #[tokio::test]
-async fn topics_share_their_columns_unless_they_have_directories_of_their_own() {
-    let shared = ["a boolean", "a boolean, _overflow json"];
-    let separate = ["a boolean", "a string"];
-    for (prefixes, expected) in [
-        (["!{timestamp:yyyy/MM}/"; 2], shared),
-        (["all/!{topic}-"; 2], shared),
-        (["all/", "all/z=!{partition}/"], shared),
-        (["!{topic}/!{timestamp:yyyy/MM}/"; 2], separate),
-        (["!{timestamp:yyyy/MM}/!{topic}/"; 2], separate),
-        (["one/", "two/"], separate),
-    ] {
-        let store = SimStore::new(1);
-        for (number, (topic, value)) in
-            [("one", r#"{"a":true}"#), ("two", r#"{"a":"x"}"#)].into_iter().enumerate()
-        {
-            let mut batch = batch_of(number as u64, 0, &[value]);
-            batch.plan.topic = topic.to_owned();
-            let settings = [PARQUET[0], PARQUET[1], ("prefix", prefixes[number])];
-            let mut files = open(objects::open, "s3://lake", &settings, &simulated(&store));
-            assert_eq!(files.write(&batch).await, Ok(Vec::new()));
-        }
-        assert_eq!(columns_of_files(&store), expected, "{prefixes:?}");
+async fn another_prefix_keeps_the_columns() {
+    let store = SimStore::new(1);
+    for (number, (prefix, value)) in (0..).zip([("a/", r#"{"km":9.6}"#), ("b/", r#"{"km":4}"#)]) {
+        let settings = [PARQUET[0], PARQUET[1], ("prefix", prefix)];
+        let mut files = open(objects::open, "s3://lake", &settings, &simulated(&store));
+        assert_eq!(files.write(&batch_of(number, 0, &[value])).await, Ok(Vec::new()));
     }
+    assert_eq!(columns_of_files(&store), ["km double"; 2]);
 }
