@@ -492,8 +492,13 @@ impl Log {
         if count == 0 {
             return Ok(0);
         }
+        let start = self.segments[count].base_offset;
+        // A recovery removes the snapshots that were not flushed. Without this one, open transactions would be forgotten.
+        let producers = self.producers_before(fs, count)?;
+        if !fs.exists(&producer_snapshot::path(&self.dir, start)) {
+            producer_snapshot::write(fs, &self.dir, start, &producers, false)?;
+        }
         self.guarded(|log| {
-            let start = log.segments[count].base_offset;
             log.leader_epochs.write(fs)?;
             log.set_tiered(fs, true)?;
             log.note_deleted_gaps(fs, start);

@@ -20,6 +20,12 @@ fn a_point_has_no_transaction_without_the_one_before_it() {
     assert_eq!(seeds::outcome(run, 25001, Broken::default()).broken, [""; 0]);
 }
 
+/// With this seed, a leader has lost the snapshot that has an open transaction of its deleted segments.
+#[test]
+fn a_point_has_no_transaction_that_its_partition_has_forgotten() {
+    assert_eq!(seeds::outcome(run, 40013, Broken::default()).broken, [""; 0]);
+}
+
 #[test]
 fn sim_finds_markers_without_the_time_of_the_decision() {
     seeds::find(

@@ -104,6 +104,22 @@ fn a_closed_segment_has_its_aborts_and_producers_also_without_a_snapshot() {
 }
 
 #[test]
+fn a_transaction_stays_open_when_its_first_segment_is_deleted_without_a_snapshot() {
+    on_disk(|fs| {
+        let config = LogConfig::default();
+        let mut log = open(fs, false, &config);
+        append(&mut log, fs, &idempotent(0, true), &config);
+        log.roll(fs).expect("rolled");
+        let end = log.log_end_offset();
+        log.set_high_watermark(end);
+        fs.remove_file(&producer_snapshot::path(log.dir(), end.0)).expect("a roll writes it");
+        assert_eq!(log.delete_copied_segments(fs, end).expect("deleted"), 1);
+        assert_eq!(log.remote_part(fs).expect("read").producers.first_unstable_offset(), Some(0));
+        assert_eq!(open(fs, false, &config).producers().first_unstable_offset(), Some(0));
+    });
+}
+
+#[test]
 fn a_truncation_into_the_remote_records_keeps_the_log_start() {
     on_disk(|fs| {
         let mut log = filled(fs);
