@@ -48,8 +48,8 @@ impl SourceRetention {
     /// Whether retention could have deleted records of this age and left `bytes_left` bytes.
     pub(super) fn explains(self, age_ms: i64, bytes_left: u64) -> bool {
         let is_old = self.ms >= 0 && age_ms.saturating_add(CLOCKS_DIFFER_MS) >= self.ms;
-        // Retention by size leaves at least `retention.bytes`, but `bytes_left` is only an estimate.
-        let is_large = u64::try_from(self.bytes).is_ok_and(|bytes| bytes_left >= bytes / 2);
+        // Retention by size leaves at least `retention.bytes`.
+        let is_large = u64::try_from(self.bytes).is_ok_and(|bytes| bytes_left >= bytes);
         self.deletes && (is_old || is_large)
     }
 }
@@ -126,7 +126,8 @@ async fn outlives_source(
     let share =
         (offsets.log_end.0 - start.0) as f64 / (offsets.log_end.0 - offsets.log_start.0).max(1) as f64;
     let retention = source_retention(&copying.source, &partition.topic).await?;
-    Ok(retention.explains(age_ms, (size_bytes as f64 * share) as u64))
+    // The share of the offsets only estimates that of the bytes, which may be twice as large.
+    Ok(retention.explains(age_ms, (2.0 * size_bytes as f64 * share) as u64))
 }
 
 /// The greatest possible age of a batch. An age that is too small would mistake retention for DeleteRecords.
@@ -177,7 +178,7 @@ mod tests {
         assert!(!SourceRetention { deletes: false, ..usual }.explains(7 * DAY_MS, 0), "a compacted topic");
         assert!(!SourceRetention { ms: -1, ..usual }.explains(700 * DAY_MS, 0), "it keeps them for ever");
         let small = SourceRetention { bytes: 1000, ..usual };
-        assert!(small.explains(DAY_MS, 990) && !small.explains(DAY_MS, 100));
+        assert!(small.explains(DAY_MS, 1000) && !small.explains(DAY_MS, 990));
     }
 
     #[test]

@@ -93,8 +93,8 @@ async fn expires(
     let Some(Ok(last)) = batches(fetched.records.to_bytes().unwrap_or_default()).next() else {
         return Ok(false);
     };
-    Ok(retention
-        .explains(now_ms.saturating_sub(last.header.max_timestamp), partition.total_bytes().unwrap_or(0)))
+    let age_ms = now_ms.saturating_sub(last.header.max_timestamp);
+    Ok(retention.explains(age_ms, partition.total_bytes().unwrap_or(0)))
 }
 
 /// What the last fail-over has taken over of a partition, and the first leader epoch after it.
