@@ -99,25 +99,29 @@ fn topics_share_their_parquet_columns_unless_they_have_directories_of_their_own(
     let lake = Lake::new();
     let node = Node::start(&[&lake.setting()]);
     let cli = Cli(node.bootstrap());
-    for (topic, value) in [("db.one", r#"{"a":true}"#), ("db.two", r#"{"a":"x"}"#)] {
+    // Either topic can come first, so neither value fits the column of the other.
+    for (topic, value) in [("db.one", r#"{"a":true}"#), ("db.two", r#"{"a":[1]}"#)] {
         cli.run(&format!("topic create {topic} -p 1")).out();
         tests::command::weir_with_input(&cli.0, &format!("produce {topic}"), value).out();
     }
     let prefixes = [
-        ("all/!{topic}-", true),
-        ("!{topic:1}/!{timestamp:yyyy/MM}/", true),
         ("!{topic:2|lower}/", false),
         ("!{timestamp:yyyy/MM}/!{topic}/", false),
+        ("all/!{topic}-", true),
+        ("!{topic:1}/!{timestamp:yyyy/MM}/", true),
     ];
-    for (number, (prefix, is_shared)) in prefixes.into_iter().enumerate() {
+    for (number, (prefix, _)) in prefixes.into_iter().enumerate() {
         let options = r"--topic-pattern (db)\.(.*) --from earliest --interval 1s --set format=parquet";
         cli.run(&format!("delivery create d{number} --to {} {options} --set prefix={prefix}", lake.url()))
             .out();
         let records = format!(r#"weir_delivery_records_total{{delivery="d{number}"}}"#);
         LONG_WAIT.until("both records are delivered", || node.sample(&records) == Some(2.0));
-        let described = cli.run(&format!("delivery describe d{number} -o json")).out;
-        assert_eq!(described.contains("are in the overflow column"), is_shared, "{prefix}: {described}");
     }
-    cli.assert_fails("delivery alter d0 --set column.types.db.one=a:json", "share their columns");
-    cli.run("delivery alter d2 --set column.types.db.one=a:json").out();
+    // A pattern reports overflows shortly after its counts. When the last deliveries have, the first have too.
+    for (number, (prefix, is_shared)) in prefixes.into_iter().enumerate().rev() {
+        let describe = || cli.run(&format!("delivery describe d{number} -o json")).out;
+        LONG_WAIT.until(prefix, || describe().contains("are in the overflow column") == is_shared);
+    }
+    cli.assert_fails("delivery alter d2 --set column.types.db.one=a:json", "share their columns");
+    cli.run("delivery alter d0 --set column.types.db.one=a:json").out();
 }
