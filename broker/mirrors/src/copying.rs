@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Instant;
 use host::Mutex;
 use metadata::Mirror;
 use metadata::pair::objects::calls::Content;
@@ -100,11 +99,6 @@ impl Copying {
 /// The minimum and maximum backoff after consecutive failures.
 pub(super) fn waits() -> (Duration, Duration) {
     (bounds::MIRROR_RETRY_WAIT_MIN, bounds::MIRROR_RETRY_WAIT_MAX)
-}
-
-/// The time of the next check of a diverged partition.
-pub(super) fn after_divergence(now: Instant) -> Instant {
-    now + bounds::MIRROR_DIVERGED_WAIT
 }
 
 /// The state of a standby on one broker. Each lock is held for a whole pass, so that no pass overwrites a later one.

@@ -84,13 +84,17 @@ impl SourceFailure {
     }
 }
 
-/// Fetches the given partitions, which are sorted by id.
+/// Fetches the given partitions, which are sorted by id. A response has the bytes of at most one second, so that the
+/// rate limit causes no long pauses.
 ///
 /// Cancellation is safe: the next request starts a new session.
 pub(super) async fn fetch(
     line: &mut SourceLink,
     items: &[CopyItem],
+    bytes_per_second_max: Option<u64>,
 ) -> Result<Vec<(CopyItem, PartitionData)>, SourceFailure> {
+    let second_bytes = bytes_per_second_max.and_then(|max| i32::try_from(max).ok());
+    let max_bytes = second_bytes.unwrap_or(i32::MAX).min(bounds::MIRROR_FETCH_BYTES_MAX);
     let connection = line.node.session().await?;
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = items.iter().map(|one| {
@@ -135,7 +139,7 @@ pub(super) async fn fetch(
     let request = FetchRequest {
         max_wait_ms: bounds::MIRROR_FETCH_WAIT.as_millis() as i32,
         min_bytes: 1,
-        max_bytes: bounds::MIRROR_FETCH_BYTES_MAX,
+        max_bytes,
         session_id: saying.session_id,
         session_epoch,
         topics,
@@ -144,7 +148,7 @@ pub(super) async fn fetch(
     };
     let response =
         connection.call_within(bounds::MIRROR_FETCH_WAIT + bounds::CLIENT_REQUEST_TIMEOUT, &request).await?;
-    line.session.record_response(session_epoch, &response, is_full(&response));
+    line.session.record_response(session_epoch, &response, is_full(&response, max_bytes));
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(match_responses(items, version, response)),
         error @ (ErrorCode::FetchSessionIdNotFound
@@ -159,10 +163,10 @@ pub(super) async fn fetch(
 }
 
 /// Whether the response is so large that the source may have omitted records of other partitions.
-fn is_full(response: &FetchResponse) -> bool {
+fn is_full(response: &FetchResponse, max_bytes: i32) -> bool {
     let all = response.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
-    bytes >= u64::from(bounds::MIRROR_FETCH_BYTES_MAX.unsigned_abs()) / 2
+    bytes >= u64::from(max_bytes.unsigned_abs()) / 2
 }
 
 fn match_responses(

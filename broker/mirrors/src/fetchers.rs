@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use metadata::configs::ResourceType;
@@ -36,6 +37,7 @@ use crate::local_copy::{self, MirrorError, MirroredRecords};
 
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+const WAIT_DOUBLINGS_MAX: u32 = 8;
 
 /// The fetchers of a mirror, by source broker id.
 #[derive(Default)]
@@ -155,7 +157,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
             continue;
         };
-        match fetch::fetch(line, &due).await {
+        match fetch::fetch(line, &due, copying.mirror.bytes_per_second_max).await {
             // This task is about to be aborted, but `weir mirror pause` may already have returned.
             Ok(_) if is_paused(&copying) => {
                 line.session.restart();
@@ -305,7 +307,7 @@ async fn apply_response(
             partition.log_failed(&copying.context.log_dirs, &error.to_string());
             fetcher.gives_up(followed);
         }
-        Err(NotCopied::Stopped(state)) => {
+        Err(NotCopied::Stopped(state, wait)) => {
             let why = state.obstacle().to_owned();
             if copying.status.set(partition.id, state) {
                 let mirror = &copying.mirror.name;
@@ -313,7 +315,7 @@ async fn apply_response(
                 let index = partition.id.partition;
                 logging::warn!(%mirror, %topic, index, why, "mirror stopped copying a partition");
             }
-            fetcher.waits(followed, copying::after_divergence(now));
+            fetcher.waits(followed, now + wait);
         }
         Err(error) => {
             if matches!(error, NotCopied::Refused(code) if !is_denied(code)) {
@@ -332,12 +334,17 @@ async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result
         return Err(NotCopied::ReplicaMissing);
     }
     let skip = mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await?;
-    if copying.status.begin_again(item.id()) {
-        let why = "the copy starts again, because a fetch or a pause took longer than delete.retention.ms; if that \
-                   repeats, raise that setting at the source, or the mirror's bytes.per.second.max";
-        return Err(NotCopied::Stopped(CopyState::Waiting(why.to_owned())));
-    }
-    Ok(skip)
+    let Some(earlier_failures) = copying.status.begin_again(item.id()).checked_sub(1) else {
+        return Ok(skip);
+    };
+    // Each attempt leaves a stray log, so the attempts become rare.
+    let wait = bounds::MIRROR_DIVERGED_WAIT * 2u32.pow(earlier_failures.min(WAIT_DOUBLINGS_MAX));
+    let why = format!(
+        "the copy starts again after {} s, because a fetch or a pause took longer than delete.retention.ms; if that \
+         repeats, raise that setting at the source, then pause and resume the mirror",
+        wait.as_secs()
+    );
+    Err(NotCopied::Stopped(CopyState::Waiting(why), wait))
 }
 
 /// Why a copy made no progress.
@@ -349,8 +356,9 @@ enum NotCopied {
     NoResponse(String),
     #[error(transparent)]
     Local(#[from] MirrorError),
+    /// With the time until the next attempt.
     #[error("{}", .0.obstacle())]
-    Stopped(CopyState),
+    Stopped(CopyState, Duration),
     #[error(
         "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
     )]
@@ -449,7 +457,7 @@ async fn mend(
         Some(_) => divergence.remedy_in_pair(source_start),
         None => divergence.remedy(copying.mirror.on_divergence, source_start),
     };
-    let remedy = remedy.map_err(NotCopied::Stopped)?;
+    let remedy = remedy.map_err(|state| NotCopied::Stopped(state, bounds::MIRROR_DIVERGED_WAIT))?;
     let topic = &partition.topic;
     let index = partition.id.partition;
     logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");

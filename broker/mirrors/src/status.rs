@@ -83,6 +83,8 @@ pub struct CopyProgress {
     pub(super) current: Option<Range<Instant>>,
     /// The average of the most recently copied records.
     bytes_per_offset: f64,
+    /// How often in a row the copy was emptied before it was complete.
+    failed_attempts: u32,
 }
 
 impl CopyProgress {
@@ -161,7 +163,9 @@ impl MirrorStatus {
         let mut copies = former.map(MirrorStatus::all).unwrap_or_default();
         for progress in copies.values_mut() {
             progress.state = CopyState::Idle;
-            progress.current = None;
+            progress.failed_attempts = 0;
+            // A standby's log continues after a pause, and its primary has kept the tombstones.
+            progress.current.take_if(|_| !is_paired);
         }
         let started = former.map_or(now, |former| former.started);
         MirrorStatus { is_paired, started, last_check: Mutex::default(), copies: Mutex::new(copies) }
@@ -268,6 +272,7 @@ impl MirrorStatus {
             is_exact: self.is_paired,
             current: None,
             bytes_per_offset: 0.0,
+            failed_attempts: 0,
         }
     }
 
@@ -280,12 +285,14 @@ impl MirrorStatus {
         has_changed
     }
 
-    /// Forgets the progress of a copy that was emptied. Returns whether it was running, but had never been complete.
-    pub(super) fn begin_again(&self, id: PartitionId) -> bool {
+    /// Forgets the progress of a copy that was emptied. Returns how often in a row it was running, but not complete.
+    pub(super) fn begin_again(&self, id: PartitionId) -> u32 {
         let mut copies = self.copies.lock();
-        let Some(progress) = copies.get_mut(&id) else { return false };
+        let Some(progress) = copies.get_mut(&id) else { return 0 };
         progress.goal = None;
-        progress.complete_at.take().is_none() && progress.current.is_some()
+        let has_failed = progress.complete_at.take().is_none() && progress.current.is_some();
+        progress.failed_attempts = if has_failed { progress.failed_attempts.saturating_add(1) } else { 0 };
+        progress.failed_attempts
     }
 
     /// Records a fetch. The source ends at `source_end` and the copy at `end`. `came` counts the bytes and offsets
@@ -370,6 +377,16 @@ mod tests {
         status.unchanged(ID, at(10), at(11));
         assert_eq!(behind_ms(&status, 30), 20_000);
         assert_eq!(behind_ms(&MirrorStatus::new(false, Some(&status), at(11)), 12), 2_000);
+    }
+
+    #[test]
+    fn failed_attempts_count_until_the_copy_is_complete() {
+        let status = MirrorStatus::new(false, None, at(0));
+        let attempt = |end| {
+            status.copied(ID, (Offset(10), Offset(end)), (1, 1), at(1), at(1));
+            status.begin_again(ID)
+        };
+        assert_eq!([attempt(5), attempt(5), attempt(10), attempt(5)], [1, 2, 0, 1]);
     }
 
     #[test]

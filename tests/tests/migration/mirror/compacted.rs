@@ -81,10 +81,10 @@ fn delete_a_key_during_a_pause(default_policy: &str, own_policy: &[&str]) {
     assert_eq!(output.code, 0, "{}", output.err);
 }
 
-#[test]
-fn a_copy_that_is_too_slow_for_its_tombstones_says_what_helps() {
+/// Mirrors 24 records of 500 KB from a topic whose tombstones expire at once.
+fn mirror_with_limit(bytes_per_second: u64) -> (Node, Node, String) {
     let (source, here) = (Node::start(&[]), Node::start(&[]));
-    let (there, here) = (source.bootstrap(), here.bootstrap());
+    let there = source.bootstrap();
     weir(
         &there,
         &["topic", "create", "table", "-c", "cleanup.policy=compact", "-c", "delete.retention.ms=1"],
@@ -93,12 +93,36 @@ fn a_copy_that_is_too_slow_for_its_tombstones_says_what_helps() {
     let records: String = (0..24).map(|key| format!("{key}:{}\n", "x".repeat(500_000))).collect();
     tests::command::weir_with_input(&there, "produce table -p 0 -k :", &records).out();
     let from = source_file(source.dir.path(), &there);
-    let throttle = "bytes.per.second.max=500000";
-    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "table", "--set", throttle]).out();
-    WAIT.until("the obstacle is shown", || {
-        let output = weir(&here, &["mirror", "describe", "m"]);
-        (output.out + &output.err).contains("raise that setting at the source")
-    });
+    let limit = format!("bytes.per.second.max={bytes_per_second}");
+    weir(
+        &here.bootstrap(),
+        &["mirror", "create", "m", "--from", &from, "--topics", "table", "--set", &limit],
+    )
+    .out();
+    (source, here, from)
+}
+
+#[test]
+fn a_copy_that_is_too_slow_for_its_tombstones_says_what_helps_and_waits_longer_each_time() {
+    let (_source, here, from) = mirror_with_limit(150_000);
+    let here = here.bootstrap();
+    for wait_s in [10, 20] {
+        WAIT.until("the obstacle is shown", || {
+            let output = weir(&here, &["mirror", "describe", "m"]);
+            let text = output.out + &output.err;
+            text.contains("raise that setting at the source") && text.contains(&format!("after {wait_s} s"))
+        });
+    }
     weir(&here, &["config", "delete", "mirror", "m", "bytes.per.second.max"]).out();
     weir(&here, &["mirror", "verify", "m", "--from", &from, "--wait"]).out();
+}
+
+#[test]
+fn a_rate_limit_lets_records_arrive_in_small_steps() {
+    let (_source, here, _) = mirror_with_limit(10_000);
+    let read = ["consume", "table", "--from", "earliest", "--exit-at-end", "--format", "%k,"];
+    let keys = WAIT.until("the first batch is copied", || {
+        Some(weir(&here.bootstrap(), &read).out).filter(|keys| !keys.is_empty())
+    });
+    assert!(keys.matches(',').count() <= 2, "{keys}");
 }

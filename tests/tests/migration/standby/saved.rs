@@ -93,6 +93,19 @@ fn a_primary_keeps_a_tombstone_until_its_standby_has_it() {
 
 #[test]
 fn a_standby_keeps_its_compacted_copy_through_an_outage_of_the_link() {
+    keep_a_compacted_copy(|west, is_stopped| {
+        signal(west.node.pid(), if is_stopped { "-STOP" } else { "-CONT" })
+    });
+}
+
+#[test]
+fn a_standby_keeps_its_compacted_copy_through_a_pause() {
+    keep_a_compacted_copy(|west, is_stopped| {
+        west.run(if is_stopped { "mirror pause dr" } else { "mirror resume dr" });
+    });
+}
+
+fn keep_a_compacted_copy(set_stopped: impl Fn(&Site, bool)) {
     let [east, west] = mirrored("--standby", &["log.cleaner.backoff.ms=100"]);
     east.run(
         "topic create table -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 \
@@ -102,7 +115,7 @@ fn a_standby_keeps_its_compacted_copy_through_an_outage_of_the_link() {
     east.run("produce table --key gone -v x");
     west.await_text(list, "gone=1", true);
 
-    signal(west.node.pid(), "-STOP");
+    set_stopped(&west, true);
     let stopped = std::time::Instant::now();
     east.run("produce table --key gone --tombstone");
     WAIT.every_ms(200).until("the primary has a gap, and the pause counts", || {
@@ -110,7 +123,7 @@ fn a_standby_keeps_its_compacted_copy_through_an_outage_of_the_link() {
         stopped.elapsed().as_secs() >= 3 && east.run(list).matches("filler").count() <= 3
     });
     east.run("produce table --key last -v x");
-    signal(west.node.pid(), "-CONT");
+    set_stopped(&west, false);
     west.await_text(list, "last=1", true);
     assert!(!west.run(list).ends_with("gone=1,"));
     assert_eq!(west.cli.rows("storage stray list", &["name"]), json!([]));
