@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bucket::sim::Faults;
 use futures_util::future::join_all;
 use host::Task;
+use protocol::ErrorCode;
 use tiered::backup::has_backup;
 use tiered::restore::{Point, PointQuery, Selection, Source, TopicDir, find_point};
 
@@ -232,7 +233,13 @@ impl Chaos {
             let configs = saved.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             let configs: Vec<_> = configs.chain([("weir.remote.restored.from", "source")]).collect();
             let replicas = vec![&[11, 12, 13][..]; plans.len()];
-            let created = requests::create_topic(&client.any(), name, &replicas, &configs).await;
+            let mut created = Err(ErrorCode::RequestTimedOut);
+            // Like the command, it repeats the request. Each broker may have a connection to a restarted controller.
+            for _ in 0..=replicas[0].len() {
+                if created == Err(ErrorCode::RequestTimedOut) {
+                    created = requests::create_topic(&client.any(), name, &replicas, &configs).await;
+                }
+            }
             let target =
                 TopicDir { layout, id: created.map_err(|code| format!("cannot create {name}: {code:?}"))? };
             let mut receipts = Vec::new();
