@@ -153,7 +153,7 @@ pub struct SchemaImportArgs {
     /// URL of the registry to copy
     #[arg(value_name = "URL")]
     pub source: String,
-    /// Properties file for the source: basic.auth.user.info, bearer.auth.token, schema.registry.ssl.*
+    /// Properties file for the source: basic.auth.user.info, bearer.auth.token, ssl.* or schema.registry.ssl.*
     #[arg(long, value_name = "FILE")]
     pub source_config: Option<PathBuf>,
     /// Only show what would be copied, and any conflicts

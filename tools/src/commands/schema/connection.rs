@@ -155,16 +155,21 @@ impl Settings {
         Ok((inherited, advice))
     }
 
-    /// The registry's own TLS settings, or else those of Kafka.
+    /// The registry's own TLS settings, or else those without the prefix, even if Kafka's connections have no TLS.
     fn tls(&self) -> Result<Option<ClientSecurity>, String> {
-        let own = self.values.iter().filter(|(name, _)| name.starts_with("schema.registry.ssl."));
-        let mut own = own.map(|(name, value)| (name[PREFIX.len()..].to_owned(), value.clone())).collect_map();
-        if own.is_empty() {
+        let has_own = self.values.keys().any(|name| name.starts_with("schema.registry.ssl."));
+        let prefix = if has_own { PREFIX } else { "" };
+        let setting = |(name, value): (&String, &String)| {
+            let name = name.strip_prefix(prefix).filter(|name| name.starts_with("ssl."))?;
+            Some((name.to_owned(), value.clone()))
+        };
+        let mut settings = self.values.iter().filter_map(setting).collect_map();
+        if settings.is_empty() {
             return Ok(self.kafka.clone());
         }
-        own.insert("security.protocol".to_owned(), "SSL".to_owned());
-        ClientSecurity::of(&own)
-            .map_err(|error| format!("{PREFIX}{} cannot be used: {}", error.name, error.why))
+        settings.insert("security.protocol".to_owned(), "SSL".to_owned());
+        ClientSecurity::of(&settings)
+            .map_err(|error| format!("{prefix}{} cannot be used: {}", error.name, error.why))
     }
 }
 
@@ -242,6 +247,15 @@ mod tests {
         ] {
             assert_eq!(sent(&settings(&format!("{KAFKA} {more}")), url), expected, "{more} {url}");
         }
+    }
+
+    #[test]
+    fn the_truststore_without_a_prefix_applies_unless_the_registry_has_settings_of_its_own() {
+        let refusal = |text: &str| settings(text).tls().err().expect("the file is missing");
+        let (plain, own) =
+            ("ssl.truststore.location=/missing", "schema.registry.ssl.truststore.location=/missing");
+        assert!(refusal(plain).starts_with("ssl.truststore.location"));
+        assert!(refusal(&format!("{plain} {own}")).starts_with("schema.registry.ssl.truststore.location"));
     }
 
     #[test]
