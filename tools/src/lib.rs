@@ -108,8 +108,10 @@ fn produce_records(args: ProduceArgs) -> Result<(), String> {
     write(&target, summary).map_err(|error| format!("{error}{advice}"))
 }
 
-fn write_records(args: ConsumeArgs) -> Result<(), String> {
-    let (config, registry) = with_registry(&args.target, &args.decoding.registry)?;
+fn write_records(mut args: ConsumeArgs) -> Result<(), String> {
+    let (config, values) = client_config::with_values(&args.target)?;
+    args.read_committed |= consume::reads_committed(&values)?;
+    let registry = Settings::new(&args.decoding.registry, &config, values);
     // Only leaders serve share groups.
     let stays = args.share.is_none();
     block_on(move |host| {

@@ -189,5 +189,9 @@ fn kafka_is_mirrored_exactly_across_broker_crashes_and_clients_continue_on_the_t
     let committed = ["consume", "orders", "--from", "earliest", "--exit-at-end", "--read-committed"];
     let read = weir(&here, &committed).out();
     assert!(read.contains("in time") && !read.contains("nobody ends this"), "{}", read.len());
+    let properties = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&properties, "isolation.level=read_committed").unwrap();
+    let with_file = [&committed[..5], &["--command-config", properties.path().to_str().unwrap()]].concat();
+    assert_eq!(weir(&here, &with_file).out().lines().count(), read.lines().count());
     assert_eq!(copies(&here, "shop").len(), 2, "the other topic is still a copy");
 }

@@ -93,7 +93,7 @@ pub struct ConsumeArgs {
     /// has reached them
     #[arg(short = 'e', long)]
     pub exit_at_end: bool,
-    /// Do not show records of open and aborted transactions
+    /// Do not show records of open and aborted transactions, like isolation.level=read_committed in --command-config
     #[arg(long)]
     pub read_committed: bool,
     /// Print the records inside each aggregate of the Kinesis Producer Library (KPL)

@@ -32,6 +32,17 @@ const GROUP_IS_AT_END: &str =
 /// The ids that the topics had when the command started.
 type TopicIds = BTreeMap<Str, Uuid>;
 
+/// Whether the client's properties hide open and aborted transactions.
+pub fn reads_committed(properties: &BTreeMap<String, String>) -> Result<bool, String> {
+    match properties.get("isolation.level").map(|level| level.trim().to_ascii_lowercase()).as_deref() {
+        None | Some("read_uncommitted") => Ok(false),
+        Some("read_committed") => Ok(true),
+        Some(other) => {
+            Err(format!("isolation.level must be read_committed or read_uncommitted, not {other:?}"))
+        }
+    }
+}
+
 /// Consumes until interrupted, or until `--max` or `--exit-at-end` applies.
 pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Result<(), String> {
     if args.template.is_some() && args.target.format == Format::Json {
