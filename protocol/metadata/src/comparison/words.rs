@@ -99,6 +99,9 @@ impl Difference {
         let risk = match self.risk {
             None => "",
             Some(Risk::Records) => ", which puts records at risk",
+            Some(Risk::Durability) if self.kind == Kind::Topic => {
+                ", which lowers durability (see `weir partition reassign --replication-factor`)"
+            }
             Some(Risk::Durability) => ", which lowers durability",
             Some(Risk::Access) => ", which changes who has access",
         };

@@ -146,6 +146,7 @@ fn the_runbook_of_a_pair_leads_through_a_failover_and_back() {
     west.run(&command("create"));
     west.repeat(&command("drill"));
     sites.await_copied_offsets("orders-classic");
+    west.run(&command("verify"));
 
     sites.lose_first_cluster(&applications);
     Terminal::of(&sites, 1, "operator").run("weir mirror failover dr");
