@@ -6,9 +6,10 @@ cd "$(dirname "$0")/../.."
 WEIR_BINARY=$(realpath "${WEIR_BINARY:-target/release/weir}")
 export WEIR_BINARY
 
-beside_kafka=(one-node three-nodes compressed flushed cold backlog transactions distance groups)
-others=(costs limits scale busy-transactions share-groups streams tiered zones commands registry delivery function kinesis
-  size mirror tls isolation console metrics)
+beside_kafka=(one-node three-nodes compressed flushed cold backlog transactions distance groups tls share-groups
+  streams-groups)
+others=(costs limits scale streams tiered zones commands registry delivery function kinesis size mirror isolation console
+  metrics)
 
 measurements() { # JVM_TUNING ARGUMENT...
   KAFKA_NODE_HEAP='-Xms1g -Xmx1g' JVM_TUNING=$1 cargo test --release --locked -p tests --test measurements -- \
@@ -20,16 +21,13 @@ run() {
     costs) COSTS=${COSTS:-full} measurements -XX:+UseG1GC costs:: --include-ignored ;;
     limits) tests/bench/kafka/run.sh --check --systems weir --output target/bench/limits ;;
     scale) SCALE=${SCALE:-full} measurements '' scale:: --nocapture ;;
-    busy-transactions) tests/bench/transactions.sh ;;
-    share-groups) tests/bench/groups.sh share ;;
-    streams) tests/bench/groups.sh streams; tests/bench/streams.sh ;;
     registry) tests/bench/registry.py; tests/bench/validation.sh ;;
     kinesis) tests/aws/run.sh short bench_kinesis ;;
-    mirror | tls) "tests/bench/$1.sh" 1000000 ;;
+    mirror) tests/bench/mirror.sh 1000000 ;;
     isolation) tests/bench/shared.sh ;;
     console) for part in pages cost; do tests/console/run.sh node tests/console/bench.js "$part"; done ;;
     metrics) tests/run.sh --profile long --run-ignored only --no-capture figures_of_a_scrape ;;
-    tiered | zones | commands | delivery | function | size) "tests/bench/$1.sh" ;;
+    streams | tiered | zones | commands | delivery | function | size) "tests/bench/$1.sh" ;;
     *) tests/bench/kafka/run.sh --rounds "${ROUNDS:-3}" --workloads "$1" --output "target/bench/$1" ;;
   esac
 }

@@ -162,7 +162,9 @@ def report(system, batch_kib, megabytes, result):
     cells = ["Kafka" if system == "kafka" else f"Weir, `{system}`", f"{produced / result['batches'] / 1024:.0f}"]
     cells += [f"{produced / seconds / 1e6:.1f}", f"{100 * sent / produced:.1f}", f"{sent / result['batches']:,.0f}"]
     cells += ["" if system == "kafka" else f"{value:.1f}" for value in of_weir]
-    cells += [result["produce_ms"], result["consume_ms"], f"{result['cpu_s'] / produced * 1e9:.1f}"]
+    # Kafka's JVM is not warm, so only its bytes count.
+    speed = [result["produce_ms"], result["consume_ms"], f"{result['cpu_s'] / produced * 1e9:.1f}"]
+    cells += [""] * 5 if system == "kafka" else speed
     print(f"| {' | '.join(cells)} |", flush=True)
     faults = {
         "the clients did not reach their rate": produced / seconds < 0.85e6 * megabytes,

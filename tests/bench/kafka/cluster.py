@@ -154,9 +154,12 @@ class Cluster:
         return [sum(int(line.split()[1]) for line in lines if line.startswith(names)) / 1024
                 for names in ("VmRSS:", ("RssAnon:", "RssShmem:"))]
 
-    def new_topic(self, partitions=4, setting=None):
+    def new_topic_name(self) -> str:
         self.topic_count += 1
-        name = f"topic{self.topic_count}"
+        return f"topic{self.topic_count}"
+
+    def new_topic(self, partitions=4, setting=None):
+        name = self.new_topic_name()
         more = ["--config", setting] if setting else []
         run(WEIR, "topic", "create", name, "-p", partitions, "-b", self.bootstrap, "--timeout", 60, *more)
         return name

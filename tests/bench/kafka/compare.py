@@ -8,11 +8,12 @@ from pathlib import Path
 from statistics import median
 
 import basic
+import features
 import limits
 import production
 import report
 
-WORKLOADS = basic.WORKLOADS | production.WORKLOADS
+WORKLOADS = basic.WORKLOADS | production.WORKLOADS | features.WORKLOADS
 
 
 def parse_options():

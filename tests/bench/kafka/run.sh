@@ -4,6 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 tests/runtimes.sh install-kafka
 . tests/bench/node.sh
-"$(tests/go.sh)/go" build -C tests/clients/go -buildvcs=false -o "$dir/" ./load ./distance ./bench
+"$(tests/go.sh)/go" build -C tests/clients/go -buildvcs=false -o "$dir/" ./load ./distance ./bench ./groupbench
 BENCH_DIRECTORY=$dir WEIR_BINARY=$weir unshare --map-root-user --net \
   sh -c 'ip link set lo up && exec python3 -B tests/bench/kafka/compare.py "$@"' compare "$@"

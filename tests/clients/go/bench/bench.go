@@ -1,4 +1,4 @@
-// The load generator of tests/bench/transactions.sh. Each producer has its own client and transactional id, and runs one
+// The load generator of the benchmark `transactions`. Each producer has its own client and transactional id, and runs one
 // transaction after the other: 10 records of 100 bytes, spread over the partitions of the topic, and a commit.
 //
 // It prints one table row, and fails unless a read_committed consumer then reads exactly the committed records.

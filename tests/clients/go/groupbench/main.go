@@ -1,4 +1,4 @@
-// The load generator of tests/bench/groups.sh. It prints table rows, and fails at any unexpected error code.
+// The load generator of tests/bench/kafka/features.py. It prints table rows, and fails at any unexpected error code.
 //
 // Each member has its own connection and sends requests directly. A client library would decode every record, and would
 // then need more CPU than the broker.
@@ -17,16 +17,14 @@ import (
 	"weir/tests/clients/cputime"
 )
 
-const topic = "bench"
-
 var (
 	bootstrap = flag.String("bootstrap", "", "host:port of the only broker")
 	brokerPid = flag.Int("pid", 0, "process id of the broker")
 	name      = flag.String("name", "", "first column of the output")
+	topic     = flag.String("topic", "", "a new topic, and the name of the streams group")
 	members   = flag.Int("members", 1, "size of the group")
 	records   = flag.Int64("records", 0, "backlog of the share group")
 	fetchKiB  = flag.Int("fetch-kib", 0, "byte limit of a share fetch")
-	warmUp    = flag.Duration("warm-up", 0, "time before the measurement")
 	duration  = flag.Duration("duration", 0, "time of the measurement")
 )
 
@@ -54,7 +52,7 @@ func (u *usage) measure(work func() int64) {
 // Creates the topic, and makes the broker create the topic of the group coordinator.
 func createTopic(client *kgo.Client, partitions int32) {
 	admin := kadm.NewClient(client)
-	_, err := admin.CreateTopic(context.Background(), partitions, 1, nil, topic)
+	_, err := admin.CreateTopic(context.Background(), partitions, 1, nil, *topic)
 	check(err)
 	for !admin.FindGroupCoordinators(context.Background(), "any").Ok() {
 		time.Sleep(retryWait)
@@ -67,7 +65,7 @@ func main() {
 	if run == nil || *bootstrap == "" {
 		log.Fatal("-bootstrap and the mode (share or streams) are required")
 	}
-	time.AfterFunc(2*(*warmUp+*duration)+5*time.Minute, func() { log.Fatal("the benchmark timed out") })
+	time.AfterFunc(2*(*duration)+5*time.Minute, func() { log.Fatal("the benchmark timed out") })
 	// The batch size is the default of Kafka's Java producer.
 	client, err := kgo.NewClient(kgo.SeedBrokers(*bootstrap), kgo.ProducerBatchMaxBytes(16384),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),

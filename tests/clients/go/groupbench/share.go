@@ -43,7 +43,7 @@ type shareMember struct {
 func createShareGroup() string {
 	admin, group := connect(), fmt.Sprint("group-", time.Now().UnixMilli())
 	defer admin.Close()
-	offsets := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: topic}
+	offsets := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: *topic}
 	for index := range int32(sharePartitions) {
 		offsets.Partitions = append(offsets.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: index})
 	}
@@ -63,7 +63,7 @@ func createShareGroup() string {
 // Returns true if the member has partitions and its epoch is unchanged.
 func (m *shareMember) heartbeat(epoch int32) bool {
 	response := m.call(&kmsg.ShareGroupHeartbeatRequest{GroupID: m.group, MemberID: m.id, MemberEpoch: epoch,
-		SubscribedTopicNames: []string{topic}}).(*kmsg.ShareGroupHeartbeatResponse)
+		SubscribedTopicNames: []string{*topic}}).(*kmsg.ShareGroupHeartbeatResponse)
 	checkCode(response.ErrorCode)
 	m.epoch = response.MemberEpoch
 	if response.Assignment == nil || len(response.Assignment.TopicPartitions) == 0 {
@@ -163,12 +163,10 @@ func runShare(client *kgo.Client) {
 	createTopic(client, sharePartitions)
 	ctx, value := context.Background(), make([]byte, recordBytes)
 	for range *records {
-		client.Produce(ctx, &kgo.Record{Topic: topic, Value: value}, func(_ *kgo.Record, err error) { check(err) })
+		client.Produce(ctx, &kgo.Record{Topic: *topic, Value: value}, func(_ *kgo.Record, err error) { check(err) })
 	}
 	check(client.Flush(ctx))
-	for i, size := range []fetchSize{{"500 (default)", 500, 0}, {"10 (record_limit)", 10, 1}} {
-		// The first run has warmed up most of the code for the second.
-		consumeFor(*warmUp/time.Duration(1+2*i), size)
+	for _, size := range []fetchSize{{"500", 500, 0}, {"10", 10, 1}} {
 		used := consumeFor(*duration, size)
 		fmt.Printf("| %s | %d | %s | %.0f | %.0f | %.0f |\n", *name, *members, size.name, used.count/used.elapsed.Seconds(),
 			used.brokerCPU.Seconds()*1e9/used.count, used.clientCPU.Seconds()*1e9/used.count)

@@ -39,7 +39,7 @@ type streamsMember struct {
 func (g *streamsGroup) join(index int) *streamsMember {
 	process, none := fmt.Sprint("process-", index/membersPerProcess), []kmsg.TaskIDs{}
 	member := &streamsMember{connection: connect(), group: g, request: kmsg.StreamsGroupHeartbeatRequest{
-		Group: "app", MemberID: fmt.Sprint("member-", index), ProcessID: &process, RebalanceTimeoutMillis: 300_000,
+		Group: *topic, MemberID: fmt.Sprint("member-", index), ProcessID: &process, RebalanceTimeoutMillis: 300_000,
 		Topology: &g.topology, ActiveTasks: none, StandbyTasks: none, WarmupTasks: none}}
 	member.heartbeat()
 	return member
@@ -102,13 +102,12 @@ func runStreams(client *kgo.Client) {
 	group := streamsGroup{start: time.Now()}
 	for id := range *members / tasksPerSubtopology {
 		group.topology.Subtopologies = append(group.topology.Subtopologies,
-			kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(id), SourceTopics: []string{topic}})
+			kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(id), SourceTopics: []string{*topic}})
 	}
 	group.startMembers()
 	for !group.isStable() {
 		time.Sleep(retryWait)
 	}
-	time.Sleep(*warmUp)
 	stableAfter := group.changed.Load()
 	var used usage
 	used.measure(func() int64 {
