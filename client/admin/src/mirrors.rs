@@ -126,7 +126,8 @@ impl Known {
             _ if is_returned => "returned",
             _ => "copying",
         };
-        let obstacle = failure.or(stopped.map(|(_, copy)| &copy.obstacle));
+        let waiting = copies.iter().find(|(_, copy)| !copy.obstacle.is_empty());
+        let obstacle = failure.or(stopped.or(waiting).map(|(_, copy)| &copy.obstacle));
         Summary {
             source: settings.get("bootstrap.servers").cloned().flatten(),
             state,

@@ -78,7 +78,9 @@ pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, Stri
                 None => found.named(&names)?,
             };
             let mut output = discard(client, &found, &strays, execute).await;
-            found.gaps.iter().filter(|_| topic.is_some()).for_each(|gap| output.failure(gap));
+            for gap in &found.gaps {
+                if topic.is_some() { output.failure(gap) } else { output.note(gap) }
+            }
             Ok(output)
         }
     }

@@ -131,7 +131,7 @@ async fn plan(client: &Client, strays: Vec<Stray>, topic: Option<&str>) -> Resul
             }
             None if state.partition(topic, 0).is_some() => {
                 return Err(format!(
-                    "{partition} does not exist; add partitions to the topic, or use --topic"
+                    "{partition} does not exist; add partitions to the topic, or name a new topic with --topic"
                 ));
             }
             None if InternalTopic::of(topic).is_some() => {
