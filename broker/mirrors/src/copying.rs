@@ -8,18 +8,15 @@ use metadata::Mirror;
 use metadata::pair::objects::calls::Content;
 use protocol::{Str, bounds};
 use replica::partition::Partition;
-use replica::replication::replication_quotas::Throttle;
 use tokio::sync::Notify;
 use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
 use super::group_progress::{Arrivals, GroupOffsets};
+use super::rate_limit::RateLimit;
 use super::source::{cluster, node_options};
 use super::status::MirrorStatus;
 use crate::error::SyncError;
-
-/// The number of seconds over which the rate is averaged.
-const RATE_WINDOWS: usize = 5;
 
 /// A copy that this broker leads, and the leader epoch.
 pub(super) type LedCopy = (Arc<Partition>, i32);
@@ -35,7 +32,7 @@ pub(super) struct Copying {
     pub(super) arrivals: Arrivals,
     /// Set in a pair.
     pub(super) standby: Option<Standby>,
-    throttle: Throttle,
+    rate_limit: Mutex<RateLimit>,
     /// Signals that the cached metadata of the source is outdated.
     pub(super) is_stale: Notify,
 }
@@ -53,7 +50,7 @@ impl Copying {
     ) -> Result<Copying, SyncError> {
         let node_options = node_options(&context, &mirror)?;
         let source = cluster(&context.host, &mirror, node_options.clone());
-        let throttle = Throttle::new(context.host.clock(), Duration::from_secs(1), RATE_WINDOWS);
+        let rate_limit = Mutex::new(RateLimit::new(context.host.clock().now()));
         let standby = context.metadata.applied().configs.pair_of(&mirror.name).map(|_| Standby::new());
         let copying = Copying {
             context,
@@ -64,29 +61,25 @@ impl Copying {
             groups: GroupOffsets::default(),
             arrivals: Arrivals::default(),
             standby,
-            throttle,
+            rate_limit,
             is_stale: Notify::new(),
         };
         copying.count(0);
         Ok(copying)
     }
 
-    /// Counts copied bytes against this broker's share of the cluster-wide limit.
-    pub(super) fn count(&self, bytes: u64) {
-        if let Some(limit) = self.mirror.bytes_per_second_max {
-            let share = self.context.client_quotas.shares.rate(&self.account(), limit as f64, bytes as f64);
-            self.throttle.set_limit(share as u64);
-            self.throttle.record(bytes);
-        }
+    /// Counts copied bytes against this broker's share of the cluster-wide limit. Returns whether it is exceeded.
+    pub(super) fn count(&self, bytes: u64) -> bool {
+        let Some(limit) = self.mirror.bytes_per_second_max else { return false };
+        let share = self.context.client_quotas.shares.rate(&self.account(), limit as f64, bytes as f64);
+        self.rate_limit.lock().count(bytes, share, self.context.host.clock().now())
     }
 
     /// Whether the rate limit delays further fetches.
     pub(super) fn is_throttled(&self) -> bool {
-        let is_throttled = self.throttle.is_exceeded();
+        let is_throttled = self.count(0);
         if is_throttled {
             self.context.client_quotas.shares.lacks(&self.account());
-            // This broker's share of the limit may have changed.
-            self.count(0);
         }
         is_throttled
     }

@@ -9,11 +9,7 @@
 //!
 //! MirrorMaker 2 silently ignores these cases. In Weir, the mirror's configuration determines the action.
 
-use std::ops::Range;
-
-use host::{Instant, TimeBounds};
 use metadata::mirrors::OnDivergence;
-use protocol::batch::BatchHeader;
 use protocol::ids::Offset;
 
 use super::status::CopyState;
@@ -120,99 +116,16 @@ impl Divergence {
                  offset {here}, so it has a different log; set on.divergence=restart to copy that log"
             ),
             Divergence::Outdated { here } => format!(
-                "the copy ended at offset {here} for longer than delete.retention.ms, and the source has compacted the topic since: it is copied \
+                "the copy lacked offset {here} for longer than delete.retention.ms, and the source has compacted the topic since: it is copied \
                  again, so that deleted keys are deleted here"
             ),
         }
     }
 }
 
-/// Shorter pauses are ignored, so a running copy is never outdated, even with a tiny `delete.retention.ms`.
-const PAUSE_MS_MIN: i64 = 2_000;
-
-/// Whether the source can have removed a tombstone that was written while the copy was paused.
-pub(super) fn outlasts_tombstones(paused_ms: i64, delete_retention_ms: i64) -> bool {
-    paused_ms > delete_retention_ms.max(PAUSE_MS_MIN)
-}
-
-/// The longest possible time between what two fetches have seen. A response can be as old as its request, because a
-/// broken link delays it. Fetches that follow each other within `PAUSE_MS_MIN` have no pause.
-pub(super) fn paused_ms_between(previous: Range<Instant>, next: Range<Instant>) -> i64 {
-    let ms =
-        |from: Instant, to: Instant| i64::try_from(to.saturating_since(from).as_millis()).unwrap_or(i64::MAX);
-    let interval_ms = ms(previous.start, next.start).max(ms(previous.end, next.end));
-    if interval_ms > PAUSE_MS_MIN { ms(previous.start, next.end) } else { 0 }
-}
-
-/// The longest possible time since a log file was modified, or `None` while the time is not confirmed.
-pub(super) fn paused_ms_max(now: TimeBounds, written_ms: i64) -> Option<i64> {
-    let paused_ms = now.latest_ms.saturating_sub(written_ms);
-    // A modification time in the future comes from a wrong clock, so the pause can have had any length.
-    now.is_known().then_some(if paused_ms < -PAUSE_MS_MIN { i64::MAX } else { paused_ms })
-}
-
-/// Whether the batches have a record at every offset from `from` to `end`, which proves that no tombstone was removed.
-/// Record timestamps cannot prove it, because clients choose them.
-pub(super) fn has_every_offset(
-    headers: impl IntoIterator<Item = BatchHeader>,
-    from: Offset,
-    end: Offset,
-) -> bool {
-    let mut next = from;
-    for header in headers {
-        if header.base_offset > next || header.record_count <= header.last_offset_delta {
-            return false;
-        }
-        next = header.next_offset();
-    }
-    next >= end
-}
-
 #[cfg(test)]
 mod tests {
-    use protocol::batch::{BatchBuilder, BatchOptions};
-
     use super::*;
-
-    #[test]
-    fn a_delayed_response_or_request_is_a_pause_and_steady_slow_fetches_are_not() {
-        let at = |ms| Instant::default() + std::time::Duration::from_millis(ms);
-        assert_eq!(paused_ms_between(at(0)..at(5_000), at(5_000)..at(5_100)), 5_100);
-        assert_eq!(paused_ms_between(at(0)..at(100), at(100)..at(5_100)), 5_100);
-        assert_eq!(paused_ms_between(at(0)..at(1_900), at(1_900)..at(3_800)), 0);
-    }
-
-    #[test]
-    fn only_a_complete_range_of_offsets_proves_that_no_tombstone_is_missing() {
-        let is_complete = |batches: &[(i64, i32)]| {
-            let headers = batches.iter().map(|&(base, record_count)| BatchHeader {
-                base_offset: Offset(base),
-                last_offset_delta: 9,
-                record_count,
-                ..header()
-            });
-            has_every_offset(headers, Offset(300), Offset(330))
-        };
-        assert!(is_complete(&[(300, 10), (310, 10), (320, 10)]));
-        assert!(!is_complete(&[(300, 10), (320, 10)]), "a batch was removed");
-        assert!(!is_complete(&[(300, 10), (310, 9), (320, 10)]), "a record was removed");
-        assert!(!is_complete(&[(300, 10)]), "the rest is unknown");
-    }
-
-    #[test]
-    fn a_clock_jump_does_not_shorten_a_pause() {
-        let jumped = TimeBounds { earliest_ms: 1_800_000, latest_ms: 9_000_000 };
-        assert_eq!(paused_ms_max(jumped, 8_000_000), Some(1_000_000));
-        assert_eq!(paused_ms_max(jumped, 10_000_000), Some(i64::MAX), "written with the clock ahead");
-        assert_eq!(paused_ms_max(TimeBounds { earliest_ms: 0, ..jumped }, 5), None);
-        assert!(outlasts_tombstones(60_001, 60_000) && !outlasts_tombstones(60_000, 60_000));
-    }
-
-    fn header() -> BatchHeader {
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(0, Some(b"k"), None, &[]);
-        batch.finish().header
-    }
 
     fn at(offset: i64) -> MirrorPosition {
         MirrorPosition { offset: Offset(offset), last_epoch: 1, is_new: offset == 0 }

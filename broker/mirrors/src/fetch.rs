@@ -33,6 +33,19 @@ impl SourceLink {
     pub(super) fn new(node: Node) -> SourceLink {
         SourceLink { node, session: FetchSession::default(), names: BTreeMap::new() }
     }
+
+    fn name_forgotten(&self, forgotten: impl IntoIterator<Item = (Uuid, Vec<i32>)>) -> Vec<ForgottenTopic> {
+        let named = |(id, partitions)| {
+            let (topic, topic_id) = self.names.get(&id)?;
+            Some(ForgottenTopic {
+                topic: topic.clone(),
+                topic_id: *topic_id,
+                partitions,
+                ..Default::default()
+            })
+        };
+        forgotten.into_iter().filter_map(named).collect()
+    }
 }
 
 /// A copy in a request.
@@ -84,8 +97,7 @@ impl SourceFailure {
     }
 }
 
-/// Fetches the given partitions, which are sorted by id. A response has the bytes of at most one second, so that the
-/// rate limit causes no long pauses.
+/// Fetches the given partitions, which are sorted by id.
 ///
 /// Cancellation is safe: the next request starts a new session.
 pub(super) async fn fetch(
@@ -93,8 +105,7 @@ pub(super) async fn fetch(
     items: &[CopyItem],
     bytes_per_second_max: Option<u64>,
 ) -> Result<Vec<(CopyItem, PartitionData)>, SourceFailure> {
-    let second_bytes = bytes_per_second_max.and_then(|max| i32::try_from(max).ok());
-    let max_bytes = second_bytes.unwrap_or(i32::MAX).min(bounds::MIRROR_FETCH_BYTES_MAX);
+    let max_bytes = response_bytes_max(bytes_per_second_max);
     let connection = line.node.session().await?;
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = items.iter().map(|one| {
@@ -132,10 +143,6 @@ pub(super) async fn fetch(
             }),
         }
     }
-    let forgotten = saying.forgotten.into_iter().filter_map(|(id, partitions)| {
-        let (topic, topic_id) = line.names.get(&id)?;
-        Some(ForgottenTopic { topic: topic.clone(), topic_id: *topic_id, partitions, ..Default::default() })
-    });
     let request = FetchRequest {
         max_wait_ms: bounds::MIRROR_FETCH_WAIT.as_millis() as i32,
         min_bytes: 1,
@@ -143,7 +150,7 @@ pub(super) async fn fetch(
         session_id: saying.session_id,
         session_epoch,
         topics,
-        forgotten_topics_data: forgotten.collect(),
+        forgotten_topics_data: line.name_forgotten(saying.forgotten),
         ..Default::default()
     };
     let response =
@@ -160,6 +167,12 @@ pub(super) async fn fetch(
         }
         error => Err(SourceFailure::Refused(error)),
     }
+}
+
+/// The bytes of at most one second, so that a rate limit causes no long pauses.
+fn response_bytes_max(bytes_per_second_max: Option<u64>) -> i32 {
+    let of_second = bytes_per_second_max.and_then(|max| i32::try_from(max).ok());
+    of_second.unwrap_or(i32::MAX).min(bounds::MIRROR_FETCH_BYTES_MAX)
 }
 
 /// Whether the response is so large that the source may have omitted records of other partitions.

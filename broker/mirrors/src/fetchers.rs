@@ -17,7 +17,7 @@ use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::{ConfigResource, Image};
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::{ErrorCode, Uuid, batch, bounds};
+use protocol::{ErrorCode, Uuid, bounds};
 use replica::partition::Partition;
 use replica::replication::isr_changes::raise_leader_epoch;
 use replica::replication::replica_fetchers::Fetcher;
@@ -26,11 +26,10 @@ use wire::client::{Node, Target, TopicView, View};
 
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
-use super::divergence::{
-    Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_between, paused_ms_max,
-};
+use super::divergence::{Divergence, Remedy};
 use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
+use super::missed_tombstones::is_outdated;
 use super::source::{is_denied, to_message};
 use super::status::CopyState;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
@@ -334,14 +333,14 @@ async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result
         return Err(NotCopied::ReplicaMissing);
     }
     let skip = mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await?;
-    let Some(earlier_failures) = copying.status.begin_again(item.id()).checked_sub(1) else {
-        return Ok(skip);
-    };
+    let (topic, index) = (&item.followed.partition.topic, item.id().partition);
+    logging::warn!(%topic, index, "copying a partition again, because it may lack tombstones; a stray log has its records");
+    let Some(doublings) = copying.status.begin_again(item.id()).checked_sub(1) else { return Ok(skip) };
     // Each attempt leaves a stray log, so the attempts become rare.
-    let wait = bounds::MIRROR_DIVERGED_WAIT * 2u32.pow(earlier_failures.min(WAIT_DOUBLINGS_MAX));
+    let wait = bounds::MIRROR_DIVERGED_WAIT * 2u32.pow(doublings.min(WAIT_DOUBLINGS_MAX));
     let why = format!(
-        "the copy starts again after {} s, because a fetch or a pause took longer than delete.retention.ms; if that \
-         repeats, raise that setting at the source, then pause and resume the mirror",
+        "the copy starts again after {} s, because it lags by more than delete.retention.ms; if that repeats, \
+         raise that setting at the source, then pause and resume the mirror",
         wait.as_secs()
     );
     Err(NotCopied::Stopped(CopyState::Waiting(why), wait))
@@ -396,38 +395,6 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
         context.host.clock().now(),
     );
     Ok(())
-}
-
-/// Whether a copy was paused for so long that it may have missed tombstones. `None` if that is not known yet.
-async fn is_outdated(copying: &Copying, item: &CopyItem, data: &PartitionData) -> Option<bool> {
-    let context = &copying.context;
-    let partition = &item.followed.partition;
-    let settings =
-        partition.settings(&context.metadata.current(), &context.config.server, context.config.node_id);
-    let offsets = partition.offsets();
-    let Some(records) = data.records.as_ref().filter(|_| offsets.log_start < offsets.log_end) else {
-        return Some(false);
-    };
-    let records = records.clone().to_bytes().unwrap_or_default();
-    let headers: Vec<_> = batch::batches(records).map_while(Result::ok).map(|batch| batch.header).collect();
-    // The source may have turned compaction on during the pause. Only a gap then shows it.
-    let end = if settings.compacted { Offset(data.high_watermark) } else { item.log_end };
-    if headers.is_empty() || has_every_offset(headers, item.log_end, end) {
-        return Some(false);
-    }
-    let clock = context.host.clock();
-    let progress = copying.status.progress(partition.id);
-    let paused_ms = match progress.and_then(|progress| progress.current) {
-        // A primary keeps the tombstones that its standby lacks. Only a log from an older disk can have missed some.
-        Some(_) if copying.standby.is_some() => 0,
-        Some(previous) => paused_ms_between(previous, item.requested_at..clock.now()),
-        // This broker has not copied the partition since the mirror started.
-        None => {
-            let written_ms = local_copy::written_ms(partition).await?;
-            paused_ms_max(clock.bounds(), written_ms)?
-        }
-    };
-    Some(outlasts_tombstones(paused_ms, settings.delete_retention_ms))
 }
 
 /// Handles an out-of-range fetch offset by requesting the source's offsets.

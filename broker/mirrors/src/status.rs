@@ -83,8 +83,8 @@ pub struct CopyProgress {
     pub(super) current: Option<Range<Instant>>,
     /// The average of the most recently copied records.
     bytes_per_offset: f64,
-    /// How often in a row the copy was emptied before it was complete.
-    failed_attempts: u32,
+    /// How often the copy was emptied since it last caught up.
+    restarts: u32,
 }
 
 impl CopyProgress {
@@ -101,6 +101,11 @@ impl CopyProgress {
         }
     }
 
+    /// An offset from which the copy that ends at `end` lacks records, and a time before which none of them was written.
+    pub(super) fn new_records(&self, end: Offset) -> Option<(Offset, Instant)> {
+        self.complete_at.map(|at| (end, at)).or(self.goal)
+    }
+
     /// Whether the source has just confirmed that the copy has all records.
     pub fn is_caught_up(&self, now: Instant) -> bool {
         self.goal.is_none()
@@ -115,7 +120,7 @@ impl CopyProgress {
     }
 }
 
-fn age_ms(at: Instant, now: Instant) -> i64 {
+pub(super) fn age_ms(at: Instant, now: Instant) -> i64 {
     i64::try_from(now.saturating_since(at).as_millis()).unwrap_or(i64::MAX)
 }
 
@@ -163,7 +168,7 @@ impl MirrorStatus {
         let mut copies = former.map(MirrorStatus::all).unwrap_or_default();
         for progress in copies.values_mut() {
             progress.state = CopyState::Idle;
-            progress.failed_attempts = 0;
+            progress.restarts = 0;
             // A standby's log continues after a pause, and its primary has kept the tombstones.
             progress.current.take_if(|_| !is_paired);
         }
@@ -272,7 +277,7 @@ impl MirrorStatus {
             is_exact: self.is_paired,
             current: None,
             bytes_per_offset: 0.0,
-            failed_attempts: 0,
+            restarts: 0,
         }
     }
 
@@ -285,14 +290,13 @@ impl MirrorStatus {
         has_changed
     }
 
-    /// Forgets the progress of a copy that was emptied. Returns how often in a row it was running, but not complete.
+    /// Forgets the progress of a copy that was emptied. Returns its earlier restarts since it last caught up.
     pub(super) fn begin_again(&self, id: PartitionId) -> u32 {
         let mut copies = self.copies.lock();
-        let Some(progress) = copies.get_mut(&id) else { return 0 };
-        progress.goal = None;
-        let has_failed = progress.complete_at.take().is_none() && progress.current.is_some();
-        progress.failed_attempts = if has_failed { progress.failed_attempts.saturating_add(1) } else { 0 };
-        progress.failed_attempts
+        let progress = copies.entry(id).or_insert_with(|| self.unknown());
+        (progress.goal, progress.complete_at) = (None, None);
+        progress.restarts += 1;
+        progress.restarts - 1
     }
 
     /// Records a fetch. The source ends at `source_end` and the copy at `end`. `came` counts the bytes and offsets
@@ -311,6 +315,7 @@ impl MirrorStatus {
         if end >= source_end {
             progress.goal = None;
             progress.complete_at = Some(requested_at);
+            progress.restarts = 0;
         } else {
             let reached = progress.goal.take_if(|(goal, _)| end >= *goal);
             progress.complete_at = reached.map(|(_, at)| at).or(progress.complete_at);
@@ -380,13 +385,13 @@ mod tests {
     }
 
     #[test]
-    fn failed_attempts_count_until_the_copy_is_complete() {
+    fn restarts_count_until_the_copy_has_caught_up() {
         let status = MirrorStatus::new(false, None, at(0));
         let attempt = |end| {
             status.copied(ID, (Offset(10), Offset(end)), (1, 1), at(1), at(1));
             status.begin_again(ID)
         };
-        assert_eq!([attempt(5), attempt(5), attempt(10), attempt(5)], [1, 2, 0, 1]);
+        assert_eq!([attempt(5), attempt(5), attempt(10), attempt(5)], [0, 1, 0, 1]);
     }
 
     #[test]

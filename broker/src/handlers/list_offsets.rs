@@ -251,6 +251,7 @@ fn query(version: i16, timestamp: i64) -> Option<OffsetQuery> {
         EARLIEST_LOCAL if version >= 8 => OffsetQuery::EarliestLocal,
         LATEST_TIERED if version >= 9 => OffsetQuery::LatestTiered,
         EARLIEST_PENDING_UPLOAD if version >= 11 => OffsetQuery::EarliestPendingUpload,
+        wire::client::TOMBSTONES_KEPT => OffsetQuery::TombstonesKept,
         0.. => OffsetQuery::At(timestamp),
         _ => return None,
     })

@@ -23,7 +23,9 @@ pub use connection::{CallError, Connection, ConnectionOptions, Pending};
 pub use coordinator::{CommittedOffset, Coordinator, GroupOffsets};
 pub use metadata_log::{MetadataFetched, MetadataLog, MetadataLogError};
 pub use node::{Connect, Node, NodeOptions, Pool, Session, Target};
-pub use offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, MAX_TIMESTAMP, NamedPartition};
+pub use offsets::{
+    EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, MAX_TIMESTAMP, NamedPartition, TOMBSTONES_KEPT,
+};
 pub use records::{
     DOWNLOAD_POLL_INTERVAL, DOWNLOAD_WAIT_MAX, FetchOptions, Fetched, Produced, download_timed_out,
     fetch_request,

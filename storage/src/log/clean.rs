@@ -44,7 +44,7 @@ pub struct Cleanable {
     /// The first offset that has not been cleaned.
     pub first_dirty: Offset,
     /// The offset up to which the log can be cleaned.
-    end: i64,
+    pub end: i64,
     pub clean_bytes: u64,
     pub dirty_bytes: u64,
     /// The time by which a record's age exceeds `max.compaction.lag.ms`.

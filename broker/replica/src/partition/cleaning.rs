@@ -47,13 +47,21 @@ pub(super) struct Cleanup {
     pub(super) end_at_clean_up: Offset,
     /// The log is compacted up to this offset.
     pub(super) cleaned_to: Offset,
+    /// Compaction has removed no tombstone from this offset on. It stays while compactions get no lower bound of the time.
+    pub(super) tombstones_kept_from: Offset,
     /// Files of deleted segments that must still be removed.
     pub(super) deleted: Vec<PathBuf>,
 }
 
 impl Cleanup {
     pub(super) fn new(log: &mut Log) -> Cleanup {
-        Cleanup { end_at_clean_up: Offset::NONE, cleaned_to: log.cleaned_to(), deleted: log.take_deleted() }
+        let cleaned_to = log.cleaned_to();
+        Cleanup {
+            end_at_clean_up: Offset::NONE,
+            cleaned_to,
+            tombstones_kept_from: cleaned_to,
+            deleted: log.take_deleted(),
+        }
     }
 }
 
@@ -81,6 +89,10 @@ impl Partition {
         (room, writer): (&FreeSpace, Writer),
     ) -> io::Result<Cleaned> {
         let now_ms = time.earliest_ms;
+        if time.is_known() {
+            let cleanup = &mut self.state().cleanup;
+            cleanup.tombstones_kept_from = cleanup.tombstones_kept_from.max(Offset(found.end));
+        }
         let rules = CleaningRules {
             // Counts from the latest possible time, so a slow clock does not end the retention early.
             delete_retention_ms: settings.delete_retention_ms.saturating_add(time.latest_ms - now_ms),

@@ -21,6 +21,8 @@ pub enum OffsetQuery {
     LatestTiered,
     EarliestPendingUpload,
     Latest,
+    /// The offset from which compaction has removed no tombstone.
+    TombstonesKept,
     MaxTimestamp,
     At(i64),
 }
@@ -160,6 +162,7 @@ impl Partition {
             OffsetQuery::EarliestPendingUpload if is_tiered => at(copied_end()),
             OffsetQuery::LatestTiered | OffsetQuery::EarliestPendingUpload => None,
             OffsetQuery::Latest => Some(named(readable_end, Some(current_epoch))),
+            OffsetQuery::TombstonesKept => Some(named(self.state().cleanup.tombstones_kept_from, None)),
             OffsetQuery::MaxTimestamp => log.max_timestamp(fs, record_bytes_max)?.map(OffsetFound::from),
             OffsetQuery::At(timestamp) => {
                 log.offset_of_timestamp(fs, timestamp, record_bytes_max)?.map(OffsetFound::from)

@@ -22,6 +22,8 @@ pub const MAX_TIMESTAMP: i64 = -3;
 pub const EARLIEST_LOCAL: i64 = -4;
 /// Selects the last offset in tiered storage, or -1 if there is none.
 pub const LATEST_TIERED: i64 = -5;
+/// Only in Weir: the offset from which compaction has removed no tombstone.
+pub const TOMBSTONES_KEPT: i64 = -10_000;
 
 /// A partition by the name of its topic.
 pub type NamedPartition = (Str, i32);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{WAIT, copies, is_copied, source_file};
-use tests::command::weir;
+use tests::command::{Cli, weir};
 use tests::process::{Node, runtimes};
 
 /// Writes `key:value`; without a value the key is deleted.
@@ -81,6 +81,34 @@ fn delete_a_key_during_a_pause(default_policy: &str, own_policy: &[&str]) {
     assert_eq!(output.code, 0, "{}", output.err);
 }
 
+#[test]
+fn a_key_that_is_deleted_while_the_copy_lags_is_deleted_from_the_copy() {
+    let (source, here) = (Node::start(&["log.cleaner.backoff.ms=100"]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(here.bootstrap()));
+    let eager = "-c segment.ms=200 -c min.cleanable.dirty.ratio=0 -c delete.retention.ms=0";
+    there.run(&format!("topic create table -p 1 -c cleanup.policy=compact {eager}")).out();
+    there.run("produce table --key gone -v x").out();
+    // At this limit, they take ten seconds, in many small fetches.
+    for key in 0..100 {
+        there.run(&format!("produce table --key {key} -v {}", "x".repeat(10_000))).out();
+    }
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics table --set bytes.per.second.max=100000"))
+        .out();
+    let list = "consume table -f earliest -e --format %k,";
+    WAIT.until("the key is copied", || here.run(list).out.starts_with("gone,"));
+
+    there.run("produce table --key gone --tombstone").out();
+    WAIT.until("the source has removed the tombstone", || {
+        there.run("produce table --key filler -v x").out();
+        !there.run(list).out().contains("gone")
+    });
+    WAIT.until("the copy is complete, and lacks the key", || {
+        let keys = keys(&here.0);
+        keys.contains("filler") && !keys.contains("gone")
+    });
+}
+
 /// Mirrors 24 records of 500 KB from a topic whose tombstones expire at once.
 fn mirror_with_limit(bytes_per_second: u64) -> (Node, Node, String) {
     let (source, here) = (Node::start(&[]), Node::start(&[]));
@@ -108,8 +136,7 @@ fn a_copy_that_is_too_slow_for_its_tombstones_says_what_helps_and_waits_longer_e
     let here = here.bootstrap();
     for wait_s in [10, 20] {
         WAIT.until("the obstacle is shown", || {
-            let output = weir(&here, &["mirror", "describe", "m"]);
-            let text = output.out + &output.err;
+            let text = weir(&here, &["mirror", "list"]).out();
             text.contains("raise that setting at the source") && text.contains(&format!("after {wait_s} s"))
         });
     }

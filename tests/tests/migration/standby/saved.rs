@@ -105,8 +105,13 @@ fn a_standby_keeps_its_compacted_copy_through_a_pause() {
     });
 }
 
-fn keep_a_compacted_copy(set_stopped: impl Fn(&Site, bool)) {
-    let [east, west] = mirrored("--standby", &["log.cleaner.backoff.ms=100"]);
+#[test]
+fn a_standby_keeps_its_compacted_copy_through_a_restart() {
+    keep_a_compacted_copy(|west, is_stopped| if is_stopped { west.node.kill() } else { west.node.launch() });
+}
+
+fn keep_a_compacted_copy(set_stopped: impl Fn(&mut Site, bool)) {
+    let [east, mut west] = mirrored("--standby", &["log.cleaner.backoff.ms=100"]);
     east.run(
         "topic create table -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 \
          -c delete.retention.ms=0",
@@ -115,7 +120,7 @@ fn keep_a_compacted_copy(set_stopped: impl Fn(&Site, bool)) {
     east.run("produce table --key gone -v x");
     west.await_text(list, "gone=1", true);
 
-    set_stopped(&west, true);
+    set_stopped(&mut west, true);
     let stopped = std::time::Instant::now();
     east.run("produce table --key gone --tombstone");
     WAIT.every_ms(200).until("the primary has a gap, and the pause counts", || {
@@ -123,8 +128,37 @@ fn keep_a_compacted_copy(set_stopped: impl Fn(&Site, bool)) {
         stopped.elapsed().as_secs() >= 3 && east.run(list).matches("filler").count() <= 3
     });
     east.run("produce table --key last -v x");
-    set_stopped(&west, false);
+    set_stopped(&mut west, false);
     west.await_text(list, "last=1", true);
     assert!(!west.run(list).ends_with("gone=1,"));
     assert_eq!(west.cli.rows("storage stray list", &["name"]), json!([]));
+}
+
+#[test]
+fn a_standby_on_an_old_disk_loses_a_key_whose_tombstone_the_primary_has_removed() {
+    let [east, mut west] = mirrored("--standby", &["log.cleaner.backoff.ms=100"]);
+    east.run(
+        "topic create table -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 \
+         -c delete.retention.ms=0",
+    );
+    let list = "consume table -f earliest -e --format %k=%V,";
+    east.run("produce table --key gone -v x");
+    west.await_text(list, "gone=1", true);
+    west.node.stop();
+    let (data, backup) = (west.node.data(), west.node.dir.path().join("backup"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &backup]).status().unwrap().success());
+    let saved = std::time::Instant::now();
+    west.node.launch();
+
+    east.run("produce table --key gone --tombstone");
+    WAIT.every_ms(200).until("the primary has removed the tombstone, and the pause counts", || {
+        east.run("produce table --key filler -v x");
+        saved.elapsed().as_secs() >= 3 && !east.run(list).contains("gone")
+    });
+    west.node.stop();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&backup, &data).unwrap();
+    west.node.launch();
+    west.await_text(list, "filler=1", true);
+    assert!(!west.run(list).contains("gone"));
 }

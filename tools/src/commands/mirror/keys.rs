@@ -105,7 +105,8 @@ impl Keys {
         let key = String::from_utf8_lossy(key);
         Some(match newest.values() {
             (None, Some(here)) => format!(
-                "at offset {here}: the copy has a value of key {key:?}, which was deleted at the source"
+                "at offset {here}: the copy has a value of key {key:?}, which was deleted at the source; delete the \
+                 mirror topic, so that it is copied again"
             ),
             (Some(there), None) => {
                 format!("at offset {there}: the source has a value of key {key:?}, and the copy has none")
