@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn the_truststore_without_a_prefix_applies_unless_the_registry_has_settings_of_its_own() {
-        let refusal = |text: &str| settings(text).tls().err().expect("the file is missing");
+        let refusal = |text: &str| settings(text).tls().expect_err("the file is missing");
         let (plain, own) =
             ("ssl.truststore.location=/missing", "schema.registry.ssl.truststore.location=/missing");
         assert!(refusal(plain).starts_with("ssl.truststore.location"));
