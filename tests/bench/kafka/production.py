@@ -128,19 +128,26 @@ def backlog(system, scale):
         cluster.load("produce", topic=old, count=count)
         hasten_compiler(cluster, scale)
 
-        def drain():
+        def drain(**reader):
             cluster.evict(old)
+            # A virtual machine may now return the free pages to its host, and stand still while it does.
+            time.sleep(3)
             with cluster.topic() as new:
                 producer = cluster.start_load("steady", topic=new, rate=30_000, seconds=500)
-                read = cluster.load("consume", topic=old, count=count)
+                read = cluster.load("consume", topic=old, **reader)
                 producer.send_signal(signal.SIGINT)
                 return read | {"p99_ms": cluster.figures_of(producer)["p99_ms"]}
 
-        for got in warm_turns(DISK_TURNS, drain):
+        for got in warm_turns(DISK_TURNS, lambda: drain(count=int(2e6 * scale), rate=200_000)):
             yield {
-                "MB/s of the reader": got["mb_per_s"],
-                "p99 of the producer, ms": got["p99_ms"],
-                "idle time of the machine, %": idle_percent(got),
+                "reader at 200 MB/s: p99 of the producer, ms": got["p99_ms"],
+                "reader at 200 MB/s: idle time of the machine, %": idle_percent(got),
+            }
+        for got in warm_turns(TURNS, lambda: drain(count=count)):
+            yield {
+                "reader at full speed: its MB/s": got["mb_per_s"],
+                "reader at full speed: p99 of the producer, ms": got["p99_ms"],
+                "reader at full speed: idle time of the machine, %": idle_percent(got),
             }
 
 

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"flag"
 	"log"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -45,6 +46,22 @@ func check(err error) {
 	}
 }
 
+// A kernel without preemption runs nothing else on a core during a read. A read of several megabytes takes
+// milliseconds, and would delay the producer that shares the cores with this client.
+type shortReads struct{ net.Conn }
+
+func (connection shortReads) Read(buffer []byte) (int, error) {
+	return connection.Conn.Read(buffer[:min(len(buffer), 128<<10)])
+}
+
+func dialWithShortReads(ctx context.Context, network, address string) (net.Conn, error) {
+	connection, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return shortReads{connection}, nil
+}
+
 func connect(more ...kgo.Opt) *kgo.Client {
 	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(*bootstrap, ",")...), kgo.DisableClientMetrics(),
 		kgo.DefaultProduceTopic(*topic), kgo.MaxBufferedRecords(*buffered), kgo.ProducerLinger(*linger),
@@ -60,6 +77,8 @@ func connect(more ...kgo.Opt) *kgo.Client {
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(pem)
 		options = append(options, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.DialTimeout(time.Minute))
+	} else {
+		options = append(options, kgo.Dialer(dialWithShortReads))
 	}
 	client, err := kgo.NewClient(append(options, more...)...)
 	check(err)

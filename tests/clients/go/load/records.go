@@ -40,14 +40,22 @@ func produce(ctx context.Context) figures {
 	return figures{"mb_per_s": megabytesPerSecond(sent, start), "requests": float64(requests.Load())}
 }
 
+// Reads a number of records, at full speed or at a rate.
 func consume(ctx context.Context) figures {
 	client, start, received := connect(kgo.ConsumeTopics(*topic), kgo.FetchMaxPartitionBytes(8<<20)), time.Now(), 0
 	for received < *count {
 		fetches := client.PollFetches(ctx)
 		check(fetches.Err())
 		received += fetches.NumRecords()
+		if *rate > 0 {
+			time.Sleep(time.Until(dueTime(start, received)))
+		}
 	}
 	return figures{"mb_per_s": megabytesPerSecond(received, start)}
+}
+
+func dueTime(start time.Time, record int) time.Time {
+	return start.Add(time.Duration(record) * time.Second / time.Duration(*rate))
 }
 
 func scheduledRecords() int { return int(float64(*rate) * *seconds) }
@@ -59,7 +67,7 @@ func produceOnSchedule(ctx context.Context, client *kgo.Client, acknowledged fun
 	defer stop()
 	start := time.Now()
 	for i := 0; i < scheduledRecords() && running.Err() == nil; i++ {
-		due := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))
+		due := dueTime(start, i)
 		time.Sleep(time.Until(due))
 		value := make([]byte, *recordBytes)
 		binary.BigEndian.PutUint64(value, uint64(due.UnixNano()))
