@@ -6,7 +6,7 @@
 SEED ?=
 SEEDS ?= 50
 SECONDS_PER_TARGET ?= 60
-FROM ?= a5a8a259
+FROM ?= 18b91f74
 LONG_TESTS = $(WITH_RELEASE) tests/run.sh --profile long
 SUITES ?= all-processes all-seeds speed-limits rustdoc examples extremes faults balancer alerts steering frameworks deliveries functions aws \
   console mirror-long standby differential-random upgrade life sim properties transaction-search bench fuzz k8s images \
@@ -91,7 +91,7 @@ standby: build test-deps ## run five client libraries and Kafka Streams through 
 	$(LONG_TESTS) -E 'test(/^migration::roles::/)' --run-ignored only --no-capture
 	WEIR_SIM_SEEDS=24 cargo test --release --locked -p tests --test sim standby:: -- --nocapture
 
-upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=a5a8a259, and roll back (the first run builds it)
+upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=18b91f74, and roll back (the first run builds it)
 	RELEASED_WEIR="$(CURDIR)/target/released/$(FROM)/weir" $(LONG_TESTS) -E 'test(/^release::rolling_upgrade::/)' --run-ignored all --no-capture
 
 target/released/%/weir: | deps

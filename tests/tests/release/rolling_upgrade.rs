@@ -76,12 +76,6 @@ fn has_marked_store(bootstrap: &str) -> bool {
     weir(bootstrap, "config describe broker default").out().contains("weir.remote.storage.id")
 }
 
-/// Release 0.3 has all levels of `FINALIZE`.
-fn lacks_new_levels(binary: &Path) -> bool {
-    let release = stdout(&Command::new(binary).arg("--version").output().unwrap());
-    ["weir 0.1.", "weir 0.2."].iter().any(|old| release.starts_with(old))
-}
-
 /// Restarts each node with `binary` when `weir cluster rolling-restart` requests it.
 fn restart_all(nodes: &mut [Node], binary: &Path) {
     let bootstrap = Node::bootstrap_of(nodes);
@@ -93,7 +87,7 @@ fn restart_all(nodes: &mut [Node], binary: &Path) {
         if !line.contains("restart it now") {
             continue;
         }
-        if nodes.iter().any(|node| lacks_new_levels(&node.binary)) {
+        if nodes.iter().any(|node| node.binary != weir_binary()) {
             let output = weir(&bootstrap, FINALIZE);
             assert!(output.code == 1 && output.err.contains("weir.version"), "an old node runs: {output:?}");
         }
