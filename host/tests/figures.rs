@@ -1,4 +1,4 @@
-//! Measurements for docs/reference/figures.md.
+//! Measures the CPU time of a disk job, and the memory of an idle connection.
 //!
 //! Run `cargo test --release -p host --test figures -- --ignored --nocapture --test-threads 1`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::disallowed_methods, clippy::disallowed_types)]
