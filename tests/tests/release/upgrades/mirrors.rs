@@ -9,7 +9,7 @@ use tests::command::Cli;
 use tests::process::{Node, runtimes};
 use tests::wait::{LONG_WAIT, ensure};
 
-use super::{Kind, SETTINGS, STOPPED, archive, finalize};
+use super::{Kind, SETTINGS, STOPPED, archive, finalize, weir_version};
 
 pub(super) const MIRRORS: Kind = Kind { name: "mirrors", ..STOPPED };
 pub(super) const PARCELS: Kind = Kind { name: "parcels", ..STOPPED };
@@ -68,6 +68,7 @@ fn save(nodes: &mut [Node], all: &Path, to: &Path) {
         std::fs::create_dir(all.join(index.to_string())).unwrap();
         std::fs::rename(node.data(), all.join(format!("{index}/data"))).unwrap();
     }
+    std::fs::create_dir_all(to.parent().unwrap()).unwrap();
     pack(all, to);
 }
 
@@ -101,8 +102,10 @@ pub(super) fn write_mirrors(release: &Path) {
     administer(&nodes[1], "mirror rejoin dr --execute");
     administer(&nodes[0], &format!("config set mirror dr {FOR_EVER}"));
     administer(&nodes[1], "topic delete gone");
-    LONG_WAIT
-        .until("the copy is marked", || east.run("config describe topic gone").out.contains("deleted-at-"));
+    // Before `weir.version` 4, the standby marks the copy. From then on, it keeps only the logs.
+    let is_marked = || east.run("config describe topic gone").out.contains("deleted-at-");
+    let has_only_logs = || east.run("storage stray list").out.contains(" deleted");
+    LONG_WAIT.until("the standby has followed the deletion", || is_marked() || has_only_logs());
     administer(&nodes[2], &format!("mirror create old --topics t --from {}", link(&nodes[1])));
     await_records(&third, "t", 10);
     // When the archive is opened, these ports belong to other tests.
@@ -121,7 +124,7 @@ pub(super) fn open_mirrors(release: &Path) {
     }
     west.produce("t", 20..22);
     [&east, &third].iter().for_each(|cli| await_records(cli, "t", 12));
-    nodes.iter().for_each(|node| finalize(node, 3));
+    nodes.iter().for_each(|node| finalize(node, weir_version(node)));
 
     west.run("mirror replay dr --execute").out();
     [&east, &third].iter().for_each(|cli| await_records(cli, "t", 16));
@@ -172,7 +175,7 @@ pub(super) fn open_parcels(release: &Path) {
     let mut nodes = zones(3, bucket.path());
     launch_saved(&mut nodes, &archive(release, &PARCELS));
     let stored = Cli(nodes[0].bootstrap()).consume("views -f earliest -e").len();
-    finalize(&nodes[0], 3);
+    finalize(&nodes[0], weir_version(&nodes[0]));
     let count = write_through_bucket(&nodes, bucket.path());
     assert!(stored >= 2 && count > stored);
 
