@@ -12,9 +12,9 @@ fn write(bootstrap: &str, lines: &str) {
     runtimes::kcat(&["-b", bootstrap, "-P", "-t", "table", "-p", "0", "-K:", "-Z"], lines.as_bytes());
 }
 
+/// If the copy starts again meanwhile, the consumer waits for its offset. That can exceed its default time-out.
 fn keys(bootstrap: &str) -> BTreeSet<String> {
-    let read = ["consume", "table", "--from", "earliest", "--exit-at-end", "-o", "json"];
-    let out = weir(bootstrap, &read).out();
+    let out = Cli(bootstrap.to_owned()).run("consume table --from earliest --exit-at-end -o json").out();
     let mut keys = BTreeSet::new();
     for line in out.lines() {
         let record: serde_json::Value = serde_json::from_str(line).unwrap();
