@@ -68,6 +68,12 @@ fn verify_waits_until_the_copy_has_caught_up() {
     produce(&there, "orders", 50);
     let late = weir(&here, &[&verify[..], &["--timeout", "5"]].concat());
     assert!(late.code == 1 && late.err.contains("orders-0 has reached offset 100 of 150"), "{}", late.err);
+    for (option, code) in [(&[][..], 1), (&["--accept-differences"], 0)] {
+        let lagging = weir(&here, &[&verify[..5], &["-o", "json"], option].concat());
+        let rows: serde_json::Value = serde_json::from_str(&lagging.out).unwrap();
+        assert_eq!((lagging.code, rows[0]["equal"].as_bool()), (code, Some(false)), "{lagging:?}");
+        assert!(lagging.err.contains("orders-0: offsets 100 to 149 are not copied yet"), "{lagging:?}");
+    }
     weir(&here, &["mirror", "resume", "m"]).out();
     assert_eq!(weir_json(&here, &verify)[0]["to"], 150);
 }

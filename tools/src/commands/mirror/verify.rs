@@ -37,6 +37,8 @@ use crate::progress::Progress;
 
 /// More than a round of copying offsets. A group that still consumes at the source always differs.
 const GROUPS_WITHIN: Duration = bounds::MIRROR_GROUPS_INTERVAL.saturating_add(comparison::SETTLED_WITHIN);
+/// Without `--wait`, the records that are on their way get this long to arrive.
+const RECORDS_WITHIN: WaitLimit = WaitLimit { timeout: Some(Duration::from_secs(5)) };
 /// The fetch size for each cluster.
 const FETCH_BYTES: i32 = 8 << 20;
 
@@ -61,9 +63,7 @@ pub(super) async fn run(
         Some(mirror) => source::compare(client, &source, mirror, &args.topics, &deadline).await?,
     };
     let partitions = known.partitions(&args.name, &args.topics)?;
-    if args.wait {
-        wait_for_copies(client, &source.cluster, &partitions, &deadline).await?;
-    }
+    let ends = wait_for_copies(client, &source.cluster, &partitions, args.wait.then_some(deadline)).await?;
     let mut file = match &args.resume {
         Some(path) => Some(ProgressFile::open(&client.host, path, &args.name).await?),
         None => None,
@@ -82,7 +82,7 @@ pub(super) async fn run(
     let remedy = (!args.accept_differences).then(|| comparison::remedy(&found, mirror.as_ref()));
     let mut lacking = report(found, remedy, &mut output);
     let mut compacted = BTreeMap::new();
-    for key in partitions {
+    for (key, end) in partitions.into_iter().zip(ends) {
         if !compacted.contains_key(&key.0) {
             compacted.insert(key.0.clone(), has_compaction(client, &key.0).await?);
         }
@@ -101,7 +101,8 @@ pub(super) async fn run(
             output.failure(format!("{}-{} is not copied any more: {}", key.0, key.1, copy.obstacle));
         }
         note_deleted(&mut output, &key, &before, &compared);
-        compared.difference = compared.difference.or(lacking.remove(&key));
+        let lag = report_lag(&mut output, &key, compared.to..end, args.accept_differences);
+        compared.difference = compared.difference.or(lacking.remove(&key)).or(lag);
         output.row(compared.row(&key));
         progress.add(1);
     }
@@ -156,6 +157,26 @@ fn report(
         .collect()
 }
 
+/// Reports the offsets that the source had when the command began, and that are not copied yet.
+fn report_lag(
+    output: &mut Output,
+    (topic, partition): &NamedPartition,
+    lacking: Range<i64>,
+    is_accepted: bool,
+) -> Option<String> {
+    if lacking.is_empty() {
+        return None;
+    }
+    let lag = format!("offsets {} to {} are not copied yet", lacking.start, lacking.end - 1);
+    match is_accepted {
+        true => output.note(format!("{topic}-{partition}: {lag}")),
+        false => output.failure(format!(
+            "{topic}-{partition}: {lag}; see `weir mirror describe`, and add --wait or --accept-differences"
+        )),
+    }
+    Some(lag)
+}
+
 fn note_deleted(output: &mut Output, key: &NamedPartition, before: &Verified, compared: &Compared) {
     if before.next > 0 && compared.from > before.next {
         output.note(format!(
@@ -175,24 +196,27 @@ fn note_deleted(output: &mut Output, key: &NamedPartition, before: &Verified, co
     }
 }
 
-/// Reads each end of the source once, so that the wait ends although its producers continue.
+/// Returns the ends of the source. It reads each once, so that the wait ends although the producers continue. Fails only
+/// if a copy is still behind at the `deadline` of `--wait`.
 async fn wait_for_copies(
     client: &Client,
     source: &Cluster,
     partitions: &[NamedPartition],
-    deadline: &Deadline,
-) -> Result<(), String> {
+    deadline: Option<Deadline>,
+) -> Result<Vec<i64>, String> {
     let clock = client.host.clock();
     let mut ends = Vec::new();
     for (topic, partition) in partitions {
         ends.push(source.offset_for(topic, *partition, LATEST).await.map_err(to_message)?);
     }
     let mut progress = Progress::new(clock, "waiting for partitions", Some(partitions.len() as u64));
-    for ((topic, partition), end) in partitions.iter().zip(ends) {
+    let until = deadline.unwrap_or_else(|| RECORDS_WITHIN.deadline(clock.now()));
+    for ((topic, partition), &end) in partitions.iter().zip(&ends) {
         while let copied = client.cluster.offset_for(topic, *partition, LATEST).await.map_err(to_message)?
             && copied < end
         {
-            if !deadline.pause(clock, Duration::ZERO).await {
+            if !until.pause(clock, Duration::ZERO).await {
+                let Some(deadline) = deadline else { return Ok(ends) };
                 return Err(format!(
                     "the copy of {topic}-{partition} has reached offset {copied} of {end} after {} s: see \
                      `weir mirror describe`, or raise --timeout",
@@ -202,7 +226,7 @@ async fn wait_for_copies(
         }
         progress.add(1);
     }
-    Ok(())
+    Ok(ends)
 }
 
 /// The result of comparing one partition.
