@@ -13,7 +13,7 @@ use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
 use super::group_progress::{Arrivals, GroupOffsets};
-use super::rate_limit::RateLimit;
+use super::rate_limit::{RateLimit, Turn};
 use super::source::{cluster, node_options};
 use super::status::MirrorStatus;
 use crate::error::SyncError;
@@ -64,24 +64,24 @@ impl Copying {
             rate_limit,
             is_stale: Notify::new(),
         };
-        copying.count(0);
+        copying.count(0, false);
         Ok(copying)
     }
 
-    /// Counts copied bytes against this broker's share of the cluster-wide limit. Returns whether it is exceeded.
-    pub(super) fn count(&self, bytes: u64) -> bool {
-        let Some(limit) = self.mirror.bytes_per_second_max else { return false };
+    /// Counts copied bytes against this broker's share of the cluster-wide limit.
+    pub(super) fn count(&self, bytes: u64, has_backlog: bool) -> Turn {
+        let Some(limit) = self.mirror.bytes_per_second_max else { return Turn::All };
         let share = self.context.client_quotas.shares.rate(&self.account(), limit as f64, bytes as f64);
-        self.rate_limit.lock().count(bytes, share, self.context.host.clock().now())
+        self.rate_limit.lock().count(bytes, has_backlog, share, self.context.host.clock().now())
     }
 
-    /// Whether the rate limit delays further fetches.
-    pub(super) fn is_throttled(&self) -> bool {
-        let is_throttled = self.count(0);
-        if is_throttled {
+    /// The copies that the rate limit lets fetch now.
+    pub(super) fn turn(&self) -> Turn {
+        let turn = self.count(0, false);
+        if turn != Turn::All {
             self.context.client_quotas.shares.lacks(&self.account());
         }
-        is_throttled
+        turn
     }
 
     fn account(&self) -> Str {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use host::Instant;
+use protocol::batch::batches;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::fetch_response::PartitionData;
@@ -13,6 +14,7 @@ use replica::replication::replica_fetchers::FollowedPartition;
 use replica::replication::replica_fetchers::session::{FetchSession, FetchState};
 use wire::client::{CallError, ClusterError, Node};
 
+use super::rate_limit::response_bytes_max;
 use super::source::to_message;
 use crate::local_copy::MirrorPosition;
 
@@ -27,11 +29,25 @@ pub(super) struct SourceLink {
     pub(super) session: FetchSession,
     /// The source name and id of each requested topic, by local topic id. Needed to list forgotten topics.
     names: BTreeMap<Uuid, (Str, Uuid)>,
+    /// The largest first batch of a partition in the last full response.
+    batch_bytes: u64,
 }
 
 impl SourceLink {
     pub(super) fn new(node: Node) -> SourceLink {
-        SourceLink { node, session: FetchSession::default(), names: BTreeMap::new() }
+        SourceLink { node, session: FetchSession::default(), names: BTreeMap::new(), batch_bytes: 0 }
+    }
+
+    fn record_response(&mut self, session_epoch: i32, response: &FetchResponse, max_bytes: i32) {
+        let all = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let records = all.filter_map(|data| data.records.clone()?.to_bytes());
+        // The source may have omitted records of other partitions.
+        let is_full = records.clone().map(|it| it.len()).sum::<usize>() >= max_bytes as usize / 2;
+        self.session.record_response(session_epoch, response, is_full);
+        if is_full {
+            let first_batches = records.filter_map(|it| batches(it).next()?.ok());
+            self.batch_bytes = first_batches.map(|it| it.header.size_bytes() as u64).max().unwrap_or(0);
+        }
     }
 
     fn name_forgotten(&self, forgotten: impl IntoIterator<Item = (Uuid, Vec<i32>)>) -> Vec<ForgottenTopic> {
@@ -59,6 +75,8 @@ pub(super) struct CopyItem {
     pub(super) source_id: Uuid,
     /// The response describes the source at this time or later.
     pub(super) requested_at: Instant,
+    /// Under a rate limit, the copy has had a backlog and no records since this time.
+    pub(super) backlog_since: Option<Instant>,
 }
 
 impl CopyItem {
@@ -105,7 +123,7 @@ pub(super) async fn fetch(
     items: &[CopyItem],
     bytes_per_second_max: Option<u64>,
 ) -> Result<Vec<(CopyItem, PartitionData)>, SourceFailure> {
-    let max_bytes = response_bytes_max(bytes_per_second_max);
+    let max_bytes = response_bytes_max(bytes_per_second_max, line.batch_bytes);
     let connection = line.node.session().await?;
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = items.iter().map(|one| {
@@ -116,7 +134,9 @@ pub(super) async fn fetch(
         (one.id(), FetchState { leader_epoch: -1, offset, last_epoch, log_start: -1, awaits_commits: false })
     });
     let wanted: Vec<_> = wanted.collect();
-    let saying = line.session.next(&wanted);
+    let mut saying = line.session.next(&wanted);
+    // The source fills its response in this order, so the copy that has waited longest comes first.
+    saying.named.sort_by_key(|place| items[*place].backlog_since.unwrap_or(items[*place].requested_at));
     let session_epoch = saying.session_epoch;
     for one in items {
         line.names.insert(one.id().topic_id, (one.followed.partition.topic.clone(), one.source_id));
@@ -155,7 +175,7 @@ pub(super) async fn fetch(
     };
     let response =
         connection.call_within(bounds::MIRROR_FETCH_WAIT + bounds::CLIENT_REQUEST_TIMEOUT, &request).await?;
-    line.session.record_response(session_epoch, &response, is_full(&response, max_bytes));
+    line.record_response(session_epoch, &response, max_bytes);
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(match_responses(items, version, response)),
         error @ (ErrorCode::FetchSessionIdNotFound
@@ -167,19 +187,6 @@ pub(super) async fn fetch(
         }
         error => Err(SourceFailure::Refused(error)),
     }
-}
-
-/// The bytes of at most one second, so that a rate limit causes no long pauses.
-fn response_bytes_max(bytes_per_second_max: Option<u64>) -> i32 {
-    let of_second = bytes_per_second_max.and_then(|max| i32::try_from(max).ok());
-    of_second.unwrap_or(i32::MAX).min(bounds::MIRROR_FETCH_BYTES_MAX)
-}
-
-/// Whether the response is so large that the source may have omitted records of other partitions.
-fn is_full(response: &FetchResponse, max_bytes: i32) -> bool {
-    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
-    bytes >= u64::from(max_bytes.unsigned_abs()) / 2
 }
 
 fn match_responses(

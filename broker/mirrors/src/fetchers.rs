@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use host::Instant;
 use metadata::configs::ResourceType;
 use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::{ConfigResource, Image};
@@ -30,6 +31,7 @@ use super::divergence::{Divergence, Remedy};
 use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::missed_tombstones::is_outdated;
+use super::rate_limit::{self, Turn};
 use super::source::{is_denied, to_message};
 use super::status::CopyState;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
@@ -37,6 +39,8 @@ use crate::local_copy::{self, MirrorError, MirroredRecords};
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 const WAIT_DOUBLINGS_MAX: u32 = 8;
+/// For a copy that has not received records yet.
+const ASSUMED_RECORD_BYTES: f64 = 1_000.0;
 
 /// The fetchers of a mirror, by source broker id.
 #[derive(Default)]
@@ -138,7 +142,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
     let mut starts = LogStarts::default();
     loop {
         let now = clock.now();
-        let due = ready(&copying, &fetcher, &skips);
+        let mut due = ready(&copying, &fetcher, &skips);
         if due.is_empty() {
             let changed = fetcher.changed.notified();
             match fetcher.next_due(now) {
@@ -147,7 +151,11 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             }
             continue;
         }
-        if copying.is_throttled() {
+        let turn = copying.turn();
+        due.retain(|item| {
+            turn == Turn::All || (turn == Turn::WithoutBacklog && item.backlog_since.is_none())
+        });
+        if due.is_empty() {
             clock.sleep(bounds::REPLICATION_THROTTLE_WAIT).await;
             continue;
         }
@@ -251,9 +259,21 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
         let log_end = position.offset;
         position.offset = skips.get(&partition.id).copied().unwrap_or(log_end).max(log_end);
         let source_id = view.topics.get(&partition.topic).map_or(Uuid::ZERO, |topic| topic.id);
-        ready.push(CopyItem { followed, position, log_end, source_id, requested_at: now });
+        let backlog_since = backlog_since(copying, partition.id, log_end);
+        ready.push(CopyItem { followed, position, log_end, source_id, requested_at: now, backlog_since });
     }
     ready
+}
+
+/// When a copy with a backlog last received records. None if it keeps up, or if the mirror has no rate limit.
+fn backlog_since(copying: &Copying, id: PartitionId, log_end: Offset) -> Option<Instant> {
+    let limit = copying.mirror.bytes_per_second_max?;
+    let progress = copying.status.progress(id)?;
+    let (lag_bytes, since) = match &progress.current {
+        Some(fetch) => (progress.lag_bytes(log_end), fetch.end),
+        None => ((progress.source_end.0 - log_end.0) as f64 * ASSUMED_RECORD_BYTES, copying.status.started),
+    };
+    rate_limit::is_backlog(lag_bytes, limit).then_some(since)
 }
 
 /// The offset at which a copy resumes after a gap.
@@ -371,8 +391,8 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
     let partition = &item.followed.partition;
     let image = context.metadata.current();
     let records = data.records.unwrap_or_default().to_bytes().expect("fetched records are in memory");
-    copying.count(records.len() as u64);
     let bytes = records.len() as u64;
+    copying.count(bytes, item.backlog_since.is_some());
     if !records.is_empty() {
         // The defaults of the cluster may have changed.
         partition.settings(&image, &context.config.server, context.config.node_id);

@@ -20,6 +20,7 @@ mod group_types;
 mod live;
 mod maker;
 mod moved_groups;
+mod rate_limit;
 mod rollback;
 mod sources;
 mod transactions;
