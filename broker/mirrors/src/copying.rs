@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Mutex;
+use host::{Instant, Mutex};
 use metadata::Mirror;
 use metadata::pair::objects::calls::Content;
 use protocol::{Str, bounds};
@@ -69,15 +69,21 @@ impl Copying {
     }
 
     /// Counts copied bytes against this broker's share of the cluster-wide limit.
-    pub(super) fn count(&self, bytes: u64, has_backlog: bool) -> Turn {
-        let Some(limit) = self.mirror.bytes_per_second_max else { return Turn::All };
+    pub(super) fn count(&self, bytes: u64, has_backlog: bool) {
+        let Some(limit) = self.mirror.bytes_per_second_max else { return };
         let share = self.context.client_quotas.shares.rate(&self.account(), limit as f64, bytes as f64);
-        self.rate_limit.lock().count(bytes, has_backlog, share, self.context.host.clock().now())
+        self.rate_limit.lock().count(bytes, has_backlog, share, self.context.host.clock().now());
     }
 
-    /// The copies that the rate limit lets fetch now.
-    pub(super) fn turn(&self) -> Turn {
-        let turn = self.count(0, false);
+    /// This broker's share of the limit.
+    pub(super) fn bytes_per_second_max(&self) -> Option<u64> {
+        self.mirror.bytes_per_second_max.map(|_| self.rate_limit.lock().bytes_per_second())
+    }
+
+    /// The copies that the rate limit lets a fetcher fetch now.
+    pub(super) fn turn(&self, last_turn_ended_at: Instant) -> Turn {
+        self.count(0, false);
+        let turn = self.rate_limit.lock().turn(last_turn_ended_at);
         if turn != Turn::All {
             self.context.client_quotas.shares.lacks(&self.account());
         }

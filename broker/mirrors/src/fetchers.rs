@@ -140,6 +140,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
     // Where copies resume after a gap. An entry applies while the log ends before it.
     let mut skips: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     let mut starts = LogStarts::default();
+    let mut last_turn_ended_at = clock.now();
     loop {
         let now = clock.now();
         let mut due = ready(&copying, &fetcher, &skips);
@@ -151,7 +152,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             }
             continue;
         }
-        let turn = copying.turn();
+        let turn = copying.turn(last_turn_ended_at);
         due.retain(|item| {
             turn == Turn::All || (turn == Turn::WithoutBacklog && item.backlog_since.is_none())
         });
@@ -164,7 +165,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
             continue;
         };
-        match fetch::fetch(line, &due, copying.mirror.bytes_per_second_max).await {
+        match fetch::fetch(line, &due, copying.bytes_per_second_max()).await {
             // This task is about to be aborted, but `weir mirror pause` may already have returned.
             Ok(_) if is_paused(&copying) => {
                 line.session.restart();
@@ -172,13 +173,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             }
             Ok(responses) => {
                 note_responses(&copying, &due, &responses, &mut starts);
-                let work =
-                    responses.into_iter().map(|(item, data)| apply_response(&copying, &fetcher, item, data));
-                let done = join_all(work).await;
-                if done.iter().any(|(_, is_done)| !is_done) {
-                    line.session.restart();
-                }
-                skips.extend(done.into_iter().filter_map(|(skip, _)| skip));
+                skips.extend(apply_responses(&copying, &fetcher, line, responses).await);
                 starts.follow(&copying, &due).await;
             }
             Err(SourceFailure::SessionLost(_)) => {}
@@ -193,7 +188,25 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
                 copying.is_stale.notify_one();
             }
         }
+        if turn == Turn::All {
+            last_turn_ended_at = clock.now();
+        }
     }
+}
+
+/// Returns where copies resume after a gap.
+async fn apply_responses(
+    copying: &Copying,
+    fetcher: &Fetcher,
+    line: &mut SourceLink,
+    responses: Vec<(CopyItem, PartitionData)>,
+) -> Vec<(PartitionId, Offset)> {
+    let work = responses.into_iter().map(|(item, data)| apply_response(copying, fetcher, item, data));
+    let done = join_all(work).await;
+    if done.iter().any(|(_, is_done)| !is_done) {
+        line.session.restart();
+    }
+    done.into_iter().filter_map(|(skip, _)| skip).collect()
 }
 
 /// Whether the newest metadata pauses the mirror.

@@ -18,30 +18,40 @@ pub(super) enum Turn {
 pub(super) struct RateLimit {
     all: Account,
     without_backlog: Account,
+    /// The last time at which the limit was not exceeded.
+    within_limit_at: Instant,
+    bytes_per_second: f64,
 }
 
 impl RateLimit {
     pub(super) fn new(now: Instant) -> RateLimit {
         let account = Account { ahead_bytes: 0.0, counted_at: now };
-        RateLimit { all: account, without_backlog: account }
+        RateLimit { all: account, without_backlog: account, within_limit_at: now, bytes_per_second: 0.0 }
     }
 
     /// Counts the bytes that one copy has fetched.
-    pub(super) fn count(
-        &mut self,
-        bytes: u64,
-        has_backlog: bool,
-        bytes_per_second: f64,
-        now: Instant,
-    ) -> Turn {
-        let is_exceeded = self.all.count(bytes, bytes_per_second, now);
-        let is_exceeded_without_backlog =
-            self.without_backlog.count(if has_backlog { 0 } else { bytes }, bytes_per_second, now);
-        match (is_exceeded, is_exceeded_without_backlog) {
-            (false, _) => Turn::All,
-            (true, false) => Turn::WithoutBacklog,
-            (true, true) => Turn::Nobody,
+    pub(super) fn count(&mut self, bytes: u64, has_backlog: bool, bytes_per_second: f64, now: Instant) {
+        self.bytes_per_second = bytes_per_second;
+        self.all.count(bytes, bytes_per_second, now);
+        self.without_backlog.count(if has_backlog { 0 } else { bytes }, bytes_per_second, now);
+        if !self.all.is_exceeded() {
+            self.within_limit_at = now;
         }
+    }
+
+    /// Each time that the mirror is within its limit, every fetcher gets one turn. Otherwise the quickest would get all.
+    pub(super) fn turn(&self, last_turn_ended_at: Instant) -> Turn {
+        if !self.all.is_exceeded() || last_turn_ended_at < self.within_limit_at {
+            Turn::All
+        } else if self.without_backlog.is_exceeded() {
+            Turn::Nobody
+        } else {
+            Turn::WithoutBacklog
+        }
+    }
+
+    pub(super) fn bytes_per_second(&self) -> u64 {
+        (self.bytes_per_second as u64).max(1)
     }
 }
 
@@ -69,11 +79,13 @@ struct Account {
 }
 
 impl Account {
-    /// Counts copied bytes, and returns whether the limit is exceeded.
-    fn count(&mut self, bytes: u64, bytes_per_second: f64, now: Instant) -> bool {
+    fn count(&mut self, bytes: u64, bytes_per_second: f64, now: Instant) {
         let allowed_bytes = now.saturating_since(self.counted_at).as_secs_f64() * bytes_per_second;
         self.ahead_bytes = (self.ahead_bytes - allowed_bytes).max(-bytes_per_second) + bytes as f64;
         self.counted_at = now;
+    }
+
+    fn is_exceeded(&self) -> bool {
         self.ahead_bytes > 0.0
     }
 }
@@ -88,21 +100,35 @@ mod tests {
         Instant::default() + Duration::from_secs(seconds)
     }
 
+    /// The turn of a fetcher that has just fetched these bytes, under a limit of 10 bytes per second.
+    fn turn_after(limit: &mut RateLimit, seconds: u64, bytes: u64, has_backlog: bool) -> Turn {
+        limit.count(bytes, has_backlog, 10.0, at(seconds));
+        limit.turn(at(seconds))
+    }
+
     #[test]
     fn a_large_response_delays_the_next_fetch_by_its_whole_time_and_idle_time_saves_one_second() {
         let mut limit = RateLimit::new(at(0));
         let steps = [(0, 900), (89, 0), (90, 0), (1000, 10), (1000, 1)];
-        let waits = steps.map(|(s, bytes)| limit.count(bytes, true, 10.0, at(s)) != Turn::All);
+        let waits = steps.map(|(s, bytes)| turn_after(&mut limit, s, bytes, true) != Turn::All);
         assert_eq!(waits, [true, true, false, false, true]);
     }
 
     #[test]
     fn copies_without_a_backlog_wait_only_for_their_own_bytes_and_delay_the_backlog() {
         let mut limit = RateLimit::new(at(0));
-        let mut count = |s, bytes, has_backlog| limit.count(bytes, has_backlog, 10.0, at(s));
+        let mut count = |s, bytes, has_backlog| turn_after(&mut limit, s, bytes, has_backlog);
         assert_eq!(count(0, 100, true), Turn::WithoutBacklog);
         assert_eq!([count(1, 10, false), count(1, 10, false)], [Turn::WithoutBacklog, Turn::Nobody]);
         assert_eq!([count(11, 0, true), count(12, 0, true)], [Turn::WithoutBacklog, Turn::All]);
+    }
+
+    #[test]
+    fn a_fetcher_keeps_its_turn_when_another_is_quicker() {
+        let mut limit = RateLimit::new(at(0));
+        assert_eq!(turn_after(&mut limit, 5, 0, true), Turn::All);
+        assert_eq!(turn_after(&mut limit, 6, 100, true), Turn::WithoutBacklog);
+        assert_eq!(limit.turn(at(4)), Turn::All);
     }
 
     #[test]
