@@ -40,6 +40,14 @@ pub struct Deadline {
 }
 
 impl Deadline {
+    /// The deadline of a step that starts now and has a limit of its own.
+    pub fn at_most(&self, limit: Duration, now: Instant) -> Deadline {
+        Deadline {
+            limit: limit.min(self.limit),
+            at: Some(self.at.map_or(now + limit, |at| at.min(now + limit))),
+        }
+    }
+
     /// Sleeps before the next poll, longer if the last poll was slow. Returns false at the deadline.
     pub async fn pause(&self, clock: &Clock, poll_took: Duration) -> bool {
         // Polling a large cluster is expensive for its brokers, so sleep most of the time.

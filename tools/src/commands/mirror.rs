@@ -301,6 +301,9 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
 async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> {
     let source = Client::new(client.host.clone(), &client_config::of_file(file)?, false);
     match source.cluster.refresh(Some(&[])).await {
+        Ok(_) if is_same_cluster(client, &source).await? => {
+            Err(format!("bootstrap.servers in {} names this cluster, not its source", file.display()))
+        }
         Ok(_) => Ok(source),
         Err(ClusterError::Call(CallError::Connect { peer, reason, .. })) => Err(format!(
             "cannot connect to the source at {peer} ({reason}): check that the broker is running and that bootstrap.servers in {} is correct",
@@ -308,6 +311,14 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
         )),
         Err(error) => Err(format!("the source in {}: {}", file.display(), to_message(error))),
     }
+}
+
+/// The id is no proof, because a new cluster may have been given that of its source.
+async fn is_same_cluster(client: &Client, source: &Client) -> Result<bool, String> {
+    client.metadata(Some(&[])).await?;
+    let (here, there) = (client.cluster.view(), source.cluster.view());
+    let has_same_broker = here.brokers.iter().any(|(id, address)| there.brokers.get(id) == Some(address));
+    Ok(here.cluster_id == there.cluster_id && has_same_broker)
 }
 
 async fn cut_over(client: &Client, wait_limit: WaitLimit, args: MirrorCutoverArgs) -> Result<Output, String> {

@@ -16,7 +16,7 @@ use super::{Known, all_known};
 use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
-use crate::wait_limit::{Deadline, WaitLimit};
+use crate::wait_limit::Deadline;
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
@@ -89,7 +89,7 @@ pub async fn compare(
     deadline: &Deadline,
 ) -> Result<(Known, NotCopied), AdminError> {
     let clock = client.host.clock();
-    let added = WaitLimit { timeout: Some(ADDED_WITHIN) }.deadline(clock.now());
+    let added = deadline.at_most(ADDED_WITHIN, clock.now());
     loop {
         let begun = clock.now();
         let known = all_known(client, deadline).await?;
@@ -200,15 +200,22 @@ pub async fn recreated(
     Ok(there.iter().filter_map(with_other_id).collect())
 }
 
-/// Gives a standby the time to replace the copies of topics that its primary has created again.
-pub async fn await_recreated(client: &Client, source: &Client) -> Result<(), AdminError> {
+/// Like `recreated`, for the `requested` topics or else all. Until `deadline`, it gives a standby the time to replace their
+/// copies.
+pub async fn await_recreated(
+    client: &Client,
+    source: &Client,
+    requested: &[String],
+    deadline: &Deadline,
+) -> Result<BTreeSet<Str>, AdminError> {
     let clock = client.host.clock();
-    let replaced = WaitLimit { timeout: Some(ADDED_WITHIN) }.deadline(clock.now());
+    let replaced = deadline.at_most(ADDED_WITHIN, clock.now());
     loop {
         // The comparison names what the user may not read.
-        let outdated = recreated(client, &source.metadata(None).await?.topics).await.unwrap_or_default();
+        let mut outdated = recreated(client, &source.metadata(None).await?.topics).await.unwrap_or_default();
+        outdated.retain(|topic| requested.is_empty() || requested.iter().any(|name| **name == **topic));
         if outdated.is_empty() || !replaced.pause(clock, Duration::ZERO).await {
-            return Ok(());
+            return Ok(outdated);
         }
     }
 }

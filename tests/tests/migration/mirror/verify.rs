@@ -1,7 +1,7 @@
 //! Tests that `weir mirror verify` detects changed data, resumes where it stopped, and gives repeatable results.
 
 use super::{WAIT, is_copied, source_file};
-use tests::command::{weir, weir_json, weir_with_input};
+use tests::command::{Cli, weir, weir_json, weir_with_input};
 use tests::process::Node;
 
 fn produce(bootstrap: &str, lines: usize) {
@@ -67,4 +67,59 @@ fn a_copy_starts_inside_of_a_batch_like_its_source_and_verify_reports_deleted_re
     let output = weir(&here, &["mirror", "verify", "m", "--from", &from]);
     assert!(output.code != 0 && output.err.contains("the source has deleted up to 80"), "{}", output.err);
     assert_eq!(weir(&here, &["consume", "orders", "--from", "earliest", "-e"]).out().lines().count(), 23);
+}
+
+#[test]
+fn another_topic_of_the_same_name_is_never_equal() {
+    let (source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    let create = |records| {
+        there.run("topic create orders -p 1").out();
+        produce(&there.0, records);
+    };
+    create(10);
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics orders")).out();
+    let verify =
+        format!("mirror verify m --from {from} --resume {}/verified.json", source.dir.path().display());
+    here.run(&format!("{verify} --wait")).out();
+
+    let own = source_file(copy.dir.path(), &here.0);
+    for command in ["verify", "cutover"] {
+        let refused = here.run(&format!("mirror {command} m --from {own}"));
+        assert!(
+            refused.code == 1 && refused.err.contains("names this cluster, not its source"),
+            "{refused:?}"
+        );
+    }
+
+    here.run("mirror pause m").out();
+    there.run("topic delete orders").out();
+    create(10);
+    let failed = here.run(&verify);
+    assert!(failed.code == 1 && failed.err.contains("deleted and created again"), "{failed:?}");
+
+    here.run("topic delete orders").out();
+    here.run("mirror resume m").out();
+    let rows = here.rows(&format!("{verify} --wait"), &["from", "to", "equal"]);
+    assert_eq!(rows, serde_json::json!([[0, 10, true]]), "the new copy is compared from its start");
+}
+
+#[test]
+fn a_deleted_topic_and_records_that_were_never_copied_are_named_and_the_rest_is_compared() {
+    let (source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    for topic in ["gone", "orders"] {
+        there.run(&format!("topic create {topic} -p 1")).out();
+    }
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics .*")).out();
+    WAIT.until("everything is copied", || is_copied(&here.0, "m", 2));
+    here.run("mirror pause m").out();
+    there.run("topic delete gone").out();
+    produce(&there.0, 10);
+    there.run("topic delete-records orders --before 10").out();
+    let failed = here.run(&format!("mirror verify m --from {from}"));
+    assert!(failed.code == 1 && failed.err.contains("topic gone is not compared"), "{failed:?}");
+    assert!(failed.err.contains("orders-0: offsets 0 to 9 are not copied"), "{failed:?}");
 }

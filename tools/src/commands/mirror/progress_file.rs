@@ -1,7 +1,7 @@
 //! The file in which `weir mirror verify --resume` saves its progress for the next run.
 //!
 //! ```text
-//!   {"version":1,"mirror":"old","partitions":[{"topic":"orders","partition":0,"next":41,"hash":"..."}]}
+//!   {"version":1,"mirror":"old","partitions":[{"topic":"orders","partition":0,"next":41,"hash":"...","topic_ids":"..."}]}
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,6 +21,8 @@ pub(super) struct Verified {
     pub(super) next: i64,
     /// The running hash up to `next`.
     pub(super) hash: String,
+    /// The ids of the topic in both clusters. Files of release 0.3.0 lack them.
+    pub(super) topic_ids: String,
 }
 
 pub(super) struct ProgressFile {
@@ -45,8 +47,8 @@ impl ProgressFile {
         Ok(ProgressFile { disk, path: path.to_owned(), mirror: mirror.to_owned(), partitions })
     }
 
-    pub(super) fn of(&self, partition: &NamedPartition) -> Option<&Verified> {
-        self.partitions.get(partition)
+    pub(super) fn of(&self, partition: &NamedPartition, topic_ids: &str) -> Option<&Verified> {
+        self.partitions.get(partition).filter(|it| it.topic_ids.is_empty() || it.topic_ids == topic_ids)
     }
 
     pub(super) async fn set(&mut self, partition: &NamedPartition, verified: Verified) -> Result<(), String> {
@@ -58,7 +60,7 @@ impl ProgressFile {
     }
 
     fn to_json(&self) -> Value {
-        let one = |((topic, partition), verified): (&NamedPartition, &Verified)| json!({"topic": topic.as_str(), "partition": partition, "next": verified.next, "hash": verified.hash});
+        let one = |((topic, partition), Verified { next, hash, topic_ids }): (&NamedPartition, &Verified)| json!({"topic": topic.as_str(), "partition": partition, "next": next, "hash": hash, "topic_ids": topic_ids});
         let partitions: Vec<Value> = self.partitions.iter().map(one).collect();
         json!({"version": VERSION, "mirror": self.mirror, "partitions": partitions})
     }
@@ -75,7 +77,9 @@ fn parse(bytes: &[u8], mirror: &str) -> Result<BTreeMap<NamedPartition, Verified
     }
     let one = |one: &Value| {
         let partition = i32::try_from(one["partition"].as_i64()?).ok()?;
-        let verified = Verified { next: one["next"].as_i64()?, hash: one["hash"].as_str()?.to_owned() };
+        let topic_ids = one["topic_ids"].as_str().unwrap_or_default().to_owned();
+        let verified =
+            Verified { next: one["next"].as_i64()?, hash: one["hash"].as_str()?.to_owned(), topic_ids };
         Some(((Str::from(one["topic"].as_str()?), partition), verified))
     };
     value["partitions"].as_array().into_iter().flatten().map(|part| one(part).ok_or_else(foreign)).collect()
@@ -89,11 +93,14 @@ mod tests {
     async fn a_progress_file_reads_back_and_an_unrelated_file_is_rejected() {
         let (host, dir) = (host::real::host(), tempfile::tempdir().expect("a directory"));
         let path = dir.path().join("verified.json");
-        let (key, verified) = ((Str::from("orders"), 3), Verified { next: 41, hash: "ab".to_owned() });
+        let (key, verified) = (
+            (Str::from("orders"), 3),
+            Verified { next: 41, hash: "ab".to_owned(), topic_ids: "a b".to_owned() },
+        );
         let mut file = ProgressFile::open(&host, &path, "old").await.expect("there is none yet");
         file.set(&key, verified.clone()).await.expect("written");
         let file = ProgressFile::open(&host, &path, "old").await.expect("read");
-        assert_eq!(file.of(&key), Some(&verified));
+        assert_eq!([file.of(&key, "a b"), file.of(&key, "c b")], [Some(&verified), None]);
         let refused =
             async |mirror: &str| ProgressFile::open(&host, &path, mirror).await.err().unwrap_or_default();
         assert!(refused("other").await.contains("mirror \"old\""));
