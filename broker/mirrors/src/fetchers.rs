@@ -405,8 +405,10 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
     let image = context.metadata.current();
     let records = data.records.unwrap_or_default().to_bytes().expect("fetched records are in memory");
     let bytes = records.len() as u64;
-    copying.count(bytes, item.backlog_since.is_some());
     if !records.is_empty() {
+        if partition.offsets().log_start == item.log_end {
+            copying.status.note_beginning(partition.id);
+        }
         // The defaults of the cluster may have changed.
         partition.settings(&image, &context.config.server, context.config.node_id);
         let mirrored = MirroredRecords {
@@ -427,6 +429,8 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
         item.requested_at,
         context.host.clock().now(),
     );
+    // This response may be the first that shows the backlog.
+    copying.count(bytes, item.backlog_since.or_else(|| backlog_since(copying, partition.id, end)).is_some());
     Ok(())
 }
 

@@ -238,11 +238,20 @@ pub(super) async fn follow_log_start(
 
 /// The time of the last write to this log, by this machine's clock.
 pub(super) async fn written_ms(partition: &Arc<Partition>) -> Option<i64> {
+    newest_file_ms(partition, ".log").await
+}
+
+/// The time at which this replica was created, by this machine's clock.
+pub(super) async fn created_ms(partition: &Arc<Partition>) -> Option<i64> {
+    newest_file_ms(partition, "partition.metadata").await
+}
+
+async fn newest_file_ms(partition: &Arc<Partition>, ending: &'static str) -> Option<i64> {
     let disk = partition.disk();
     let partition = Arc::clone(partition);
     let written = disk.read(move |fs| {
         let dir = partition.log().dir().to_owned();
-        let newest = fs.list(&dir).ok()?.into_iter().filter(|name| name.ends_with(".log")).max()?;
+        let newest = fs.list(&dir).ok()?.into_iter().filter(|name| name.ends_with(ending)).max()?;
         fs.open(&dir.join(newest), OpenMode::Read).ok()?.modified_ms().ok()
     });
     written.await.ok()?

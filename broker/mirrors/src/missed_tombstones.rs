@@ -43,11 +43,24 @@ pub(super) async fn is_outdated(copying: &Copying, item: &CopyItem, data: &Parti
     if copying.standby.is_some() {
         return Some(is_too_long(paused_ms) && !has_kept_tombstones(copying, item).await);
     }
-    let new_records = progress.and_then(|progress| progress.new_records(item.position.offset));
-    let has_lagged = new_records.is_some_and(|(from, written_at)| {
-        settings.compacted && is_too_long(age_ms(written_at, clock.now())) && has_gap_from(&headers, from)
-    });
+    let lag = match progress.filter(|progress| !progress.is_taken_over()) {
+        Some(progress) => {
+            let new_records = progress.new_records(item.position.offset);
+            new_records.map(|(from, written_at)| (from, age_ms(written_at, clock.now())))
+        }
+        None => lag_ms_of_log(copying, item).await.map(|lag_ms| (item.position.offset, lag_ms)),
+    };
+    let has_lagged =
+        lag.is_some_and(|(from, ms)| settings.compacted && is_too_long(ms) && has_gap_from(&headers, from));
     Some(has_lagged || is_too_long(paused_ms))
+}
+
+/// The age of the last copied record, but at most that of the copy, because the source has cleaned earlier records before.
+async fn lag_ms_of_log(copying: &Copying, item: &CopyItem) -> Option<i64> {
+    let partition = &item.followed.partition;
+    let last_record_ms = partition.batch_time_ms(item.log_end - 1).await;
+    let since_ms = last_record_ms.max(local_copy::created_ms(partition).await)?;
+    Some(copying.context.host.clock().latest_ms().saturating_sub(since_ms))
 }
 
 /// Whether the primary confirms that it has all tombstones that the copy lacks. Release 0.3.0 does not.

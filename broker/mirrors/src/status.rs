@@ -83,6 +83,8 @@ pub struct CopyProgress {
     pub(super) current: Option<Range<Instant>>,
     /// The average of the most recently copied records.
     bytes_per_offset: f64,
+    /// Whether this broker has fetched the first records of the copy.
+    has_begun_here: bool,
     /// How often the copy was emptied since it last caught up.
     restarts: u32,
 }
@@ -104,6 +106,11 @@ impl CopyProgress {
     /// An offset from which the copy that ends at `end` lacks records, and a time before which none of them was written.
     pub(super) fn new_records(&self, end: Offset) -> Option<(Offset, Instant)> {
         self.complete_at.map(|at| (end, at)).or(self.goal)
+    }
+
+    /// Whether the copy has lagged for an unknown time, because it was another leader's, or because this broker has restarted.
+    pub(super) fn is_taken_over(&self) -> bool {
+        !self.has_begun_here && self.complete_at.is_none()
     }
 
     /// Whether the source has just confirmed that the copy has all records.
@@ -277,6 +284,7 @@ impl MirrorStatus {
             is_exact: self.is_paired,
             current: None,
             bytes_per_offset: 0.0,
+            has_begun_here: false,
             restarts: 0,
         }
     }
@@ -288,6 +296,10 @@ impl MirrorStatus {
         let has_changed = *known != state;
         *known = state;
         has_changed
+    }
+
+    pub(super) fn note_beginning(&self, id: PartitionId) {
+        self.copies.lock().entry(id).or_insert_with(|| self.unknown()).has_begun_here = true;
     }
 
     /// Forgets the progress of a copy that was emptied. Returns its earlier restarts since it last caught up.

@@ -109,6 +109,32 @@ fn a_key_that_is_deleted_while_the_copy_lags_is_deleted_from_the_copy() {
     });
 }
 
+#[test]
+fn a_broker_that_restarts_still_knows_that_its_copy_lags() {
+    let (source, mut copy) = (Node::start(&["log.cleaner.backoff.ms=100"]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    // The restart is shorter than this retention, so it does not count as a pause.
+    let eager = "-c segment.ms=200 -c min.cleanable.dirty.ratio=0 -c delete.retention.ms=10000";
+    there.run(&format!("topic create table -p 1 -c cleanup.policy=compact {eager}")).out();
+    there.run("produce table --key gone -v x").out();
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics table --set bytes.per.second.max=10000")).out();
+    WAIT.until("the key is copied", || is_copied(&here.0, "m", 1));
+    for key in 0..60 {
+        there.run(&format!("produce table --key {key} -v {}", "x".repeat(10_000))).out();
+    }
+    there.run("produce table --key gone --tombstone").out();
+    WAIT.until("the source has removed the tombstone", || {
+        there.run("produce table --key filler -v x").out();
+        !there.run("consume table -f earliest -e --format %k,").out().contains("gone")
+    });
+    assert_eq!(copy.stop(), Some(0));
+    copy.launch();
+    here.run("config delete mirror m bytes.per.second.max").out();
+    here.run(&format!("mirror verify m --from {from} --wait")).out();
+    assert!(!keys(&here.0).contains("gone"));
+}
+
 /// Mirrors 24 records of 500 KB from a topic whose tombstones expire at once.
 fn mirror_with_limit(bytes_per_second: u64) -> (Node, Node, String) {
     let (source, here) = (Node::start(&[]), Node::start(&[]));
