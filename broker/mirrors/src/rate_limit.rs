@@ -11,7 +11,7 @@ use protocol::bounds;
 pub(super) enum Turn {
     All,
     WithoutBacklog,
-    Nobody,
+    NoCopy,
 }
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl RateLimit {
         if !self.all.is_exceeded() || last_turn_ended_at < self.within_limit_at {
             Turn::All
         } else if self.without_backlog.is_exceeded() {
-            Turn::Nobody
+            Turn::NoCopy
         } else {
             Turn::WithoutBacklog
         }
@@ -119,7 +119,7 @@ mod tests {
         let mut limit = RateLimit::new(at(0));
         let mut count = |s, bytes, has_backlog| turn_after(&mut limit, s, bytes, has_backlog);
         assert_eq!(count(0, 100, true), Turn::WithoutBacklog);
-        assert_eq!([count(1, 10, false), count(1, 10, false)], [Turn::WithoutBacklog, Turn::Nobody]);
+        assert_eq!([count(1, 10, false), count(1, 10, false)], [Turn::WithoutBacklog, Turn::NoCopy]);
         assert_eq!([count(11, 0, true), count(12, 0, true)], [Turn::WithoutBacklog, Turn::All]);
     }
 

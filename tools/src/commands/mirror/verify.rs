@@ -27,6 +27,8 @@ use crate::commands::config::described;
 use crate::output::Output;
 use crate::progress::Progress;
 
+const COLUMNS: [&str; 10] =
+    ["topic", "partition", "from", "to", "batches", "bytes", "equal", "difference", "not_copied", "hash"];
 /// More than a round of copying offsets. A group that still consumes at the source always differs.
 const GROUPS_WITHIN: Duration = bounds::MIRROR_GROUPS_INTERVAL.saturating_add(comparison::SETTLED_WITHIN);
 /// Without `--wait`, the records that are on their way get this long to arrive.
@@ -45,26 +47,15 @@ pub(super) async fn run(
         true => None,
         false => Some(mirror(client, &args.name).await?),
     };
-    let patience = if args.wait { deadline } else { deadline.at_most(RECORDS_WITHIN, clock.now()) };
-    let recreated = source::await_recreated(client, &source, &args.topics, &patience).await?;
+    let replaced_by = if args.wait { deadline } else { deadline.at_most(RECORDS_WITHIN, clock.now()) };
+    let recreated = source::await_recreated(client, &source, &args.topics, &replaced_by).await?;
     let (known, not_copied) = match &mirror {
         None => (all_known(client, &deadline).await?, NotCopied::default()),
         Some(mirror) => source::compare(client, &source, mirror, &args.topics, &deadline).await?,
     };
-    let columns =
-        ["topic", "partition", "from", "to", "batches", "bytes", "equal", "difference", "not_copied", "hash"];
-    let mut output = Output::new(&columns).only_in_json(1);
+    let mut output = Output::new(&COLUMNS).only_in_json(1);
     let mut partitions = known.partitions(&args.name, &args.topics)?;
-    for topic in remove_unknown(&source, &mut partitions).await? {
-        let why = format!(
-            "topic {topic} is not compared: the source has deleted it, or this user may not describe it"
-        );
-        report_risk(
-            &mut output,
-            why,
-            (!args.accept_differences).then_some("delete the copy, or add --accept-differences"),
-        );
-    }
+    remove_unknown(&source, &mut partitions, args.accept_differences, &mut output).await?;
     let ends = wait_for_copies(client, &source.cluster, &partitions, args.wait.then_some(deadline)).await?;
     let mut file = match &args.resume {
         Some(path) => Some(ProgressFile::open(&client.host, path, &args.name).await?),
@@ -111,17 +102,25 @@ pub(super) async fn run(
     Ok(output)
 }
 
-/// Removes the partitions that the source does not list, and returns their topics.
+/// Removes the partitions that the source does not list, and reports their topics.
 async fn remove_unknown(
     source: &Client,
     partitions: &mut Vec<NamedPartition>,
-) -> Result<BTreeSet<Str>, AdminError> {
+    is_accepted: bool,
+    output: &mut Output,
+) -> Result<(), AdminError> {
     let topics = source.metadata(None).await?.topics;
     let counts: BTreeMap<Str, usize> =
         topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect();
     let is_unknown =
         |(topic, index): &mut NamedPartition| counts.get(topic).is_none_or(|count| *index as usize >= *count);
-    Ok(partitions.extract_if(.., is_unknown).map(|(topic, _)| topic).collect())
+    let unknown: BTreeSet<Str> = partitions.extract_if(.., is_unknown).map(|(topic, _)| topic).collect();
+    let remedy = (!is_accepted).then_some("delete the copy, or add --accept-differences");
+    for topic in unknown {
+        let cause = "the source has deleted it, or this user may not describe it";
+        report_risk(output, format!("topic {topic} is not compared: {cause}"), remedy);
+    }
+    Ok(())
 }
 
 /// A mirror copies the offsets of a group after their records, so `waits` gives it time for that.
