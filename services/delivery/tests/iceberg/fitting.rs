@@ -229,7 +229,9 @@ fn a_time_outside_of_a_day_is_rejected() {
         let schema =
             json!({"type": "struct", "fields": [{"field": "t", "name": "io.debezium.time.MicroTime"}]});
         let mut destination = open(&[NEW, ("overflow.column", "none")], &context);
-        for (number, (micros, rejected)) in (0..).zip([(0_i64, 0), (135_000_000_000, 1), (-1, 1)]) {
+        for (number, (micros, rejected)) in
+            (0..).zip([(0_i64, 0), (86_400_000_000, 1), (135_000_000_000, 1), (-1, 1)])
+        {
             let batch = one(number, json!({"schema": schema, "payload": {"t": micros}}));
             assert_eq!(destination.write(&batch).await.unwrap().len(), rejected, "{micros}");
         }

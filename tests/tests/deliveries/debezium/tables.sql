@@ -32,7 +32,7 @@ INSERT INTO workload.samples VALUES
   ('bits', 'varbit', '{101,0}'),
   ('date', 'date', '{2024-02-29,infinity,-infinity,"0044-03-15 BC",12345-01-01}'),
   ('time3', 'time(3)', '{10:00:00.123,00:00:00}'),
-  ('time', 'time', '{23:59:59.999999,24:00:00}'),
+  ('time', 'time', '{23:59:59.999999,00:00:00.000001}'),
   ('timetz', 'timetz', '{10:00:00.000001+02,23:00:00+00}'),
   ('timestamp3', 'timestamp(3)', '{"1969-12-31 23:59:59.999",infinity,-infinity}'),
   ('timestamp', 'timestamp',
