@@ -123,6 +123,8 @@ pub struct CleaningStats {
 pub struct CleanedSegment {
     pub(crate) sources: Vec<i64>,
     pub(crate) size_bytes: u64,
+    /// The records below this offset have replaced those that the segment lacks.
+    pub(crate) known_to: i64,
     pub(crate) cuts: u64,
 }
 
@@ -345,7 +347,7 @@ impl Cleaning {
                 }
                 let output = self.output.take().expect("it is being written");
                 self.stats.written_bytes += output.size_bytes();
-                Ok(output.finish(fs, &self.plan, &self.rules)?.map(CleaningStep::Cleaned))
+                Ok(output.finish(fs, &self.plan, &self.rules, self.known_to)?.map(CleaningStep::Cleaned))
             }
             Item::End => Ok(None),
         }
@@ -396,7 +398,13 @@ impl Output {
     }
 
     /// Makes the new segment durable. Returns None if it is identical to its source.
-    fn finish(mut self, fs: &Fs, plan: &Plan, rules: &CleaningRules) -> io::Result<Option<CleanedSegment>> {
+    fn finish(
+        mut self,
+        fs: &Fs,
+        plan: &Plan,
+        rules: &CleaningRules,
+        known_to: i64,
+    ) -> io::Result<Option<CleanedSegment>> {
         if !self.is_changed && self.sources.len() == 1 {
             return Ok(None);
         }
@@ -406,7 +414,12 @@ impl Output {
         self.segment.log_file(fs)?.set_modified_ms(self.newest_source_ms)?;
         self.segment.sync(fs)?;
         let bases = plan.sources[self.sources].iter().map(|source| source.base_offset).collect();
-        Ok(Some(CleanedSegment { sources: bases, size_bytes: self.segment.size_bytes, cuts: plan.cuts }))
+        Ok(Some(CleanedSegment {
+            sources: bases,
+            size_bytes: self.segment.size_bytes,
+            known_to,
+            cuts: plan.cuts,
+        }))
     }
 }
 

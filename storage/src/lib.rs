@@ -42,7 +42,7 @@ pub use log::{
     AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
     Depth, Flush, FoundTimestamp, Gap, HeldSegment, Hold, IntactRange, LeaderBatch, ListedBatch, Log,
     LogConfig, LogEnd, LogFiles, OpenError, Origin, Patch, PurgeRule, Read, ReadError, ReadLimits, Remainder,
-    RemotePart, Retention, Slice, first_record,
+    RemotePart, Retention, Slice, first_record, has_every_offset,
 };
 pub use log_dirs::{
     COPY_FROM_KAFKA, CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError, LogSummary, Purge,

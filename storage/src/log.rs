@@ -63,7 +63,7 @@ use unflushed::Unflushed;
 pub(crate) use append::marker_of;
 pub use append::{AppendError, Appended, LeaderBatch, Origin};
 pub use check::{Check, CheckPoint, Checked, Depth, IntactRange};
-pub use clean::{Cleanable, CleaningLags};
+pub use clean::{Cleanable, CleaningLags, has_every_offset};
 pub use find::{FoundTimestamp, first_record};
 pub use flush::Flush;
 pub use gaps::Gap;

@@ -6,6 +6,7 @@ use host::{Instant, TimeBounds};
 use protocol::batch::{self, BatchHeader};
 use protocol::ids::Offset;
 use protocol::messages::fetch_response::PartitionData;
+use storage::has_every_offset;
 use wire::client::TOMBSTONES_KEPT;
 
 use super::copying::Copying;
@@ -27,6 +28,7 @@ pub(super) async fn is_outdated(copying: &Copying, item: &CopyItem, data: &Parti
     let headers: Vec<_> = batch::batches(records).map_while(Result::ok).map(|batch| batch.header).collect();
     // The source may have turned compaction on during the pause. Only a gap then shows it.
     let end = if settings.compacted { Offset(data.high_watermark) } else { item.log_end };
+    // Record timestamps cannot prove that no tombstone was removed, because clients choose them.
     if headers.is_empty() || has_every_offset(headers.iter().copied(), item.log_end, end) {
         return Some(false);
     }
@@ -95,19 +97,6 @@ fn paused_ms_max(now: TimeBounds, written_ms: i64) -> Option<i64> {
     let paused_ms = now.latest_ms.saturating_sub(written_ms);
     // A modification time in the future comes from a wrong clock, so the pause can have had any length.
     now.is_known().then_some(if paused_ms < -PAUSE_MS_MIN { i64::MAX } else { paused_ms })
-}
-
-/// Whether the batches have a record at every offset from `from` to `end`, which proves that no tombstone was removed.
-/// Record timestamps cannot prove it, because clients choose them.
-fn has_every_offset(headers: impl IntoIterator<Item = BatchHeader>, from: Offset, end: Offset) -> bool {
-    let mut next = from;
-    for header in headers {
-        if header.base_offset > next || header.record_count <= header.last_offset_delta {
-            return false;
-        }
-        next = header.next_offset();
-    }
-    next >= end
 }
 
 #[cfg(test)]

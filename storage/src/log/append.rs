@@ -195,7 +195,7 @@ impl Log {
     }
 
     /// Whether the producer has not written since the last fail-over, which may have lost its newest batches.
-    pub fn accepts_gap(&self, producer_id: i64, config: &LogConfig) -> bool {
+    fn accepts_gap(&self, producer_id: i64, config: &LogConfig) -> bool {
         let last = self.producers.producers().get(&producer_id).and_then(|producer| producer.batches.back());
         config.failover_epoch > 0
             && last.is_some_and(|last| {

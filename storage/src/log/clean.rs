@@ -14,6 +14,7 @@
 use std::io;
 
 use host::Fs;
+use protocol::batch::BatchHeader;
 use protocol::ids::Offset;
 
 use super::{Landmark, Log};
@@ -63,10 +64,37 @@ impl Cleanable {
     }
 }
 
+/// Whether the batches have a record at every offset from `from` to `end`, which proves that compaction has removed none.
+pub fn has_every_offset(headers: impl IntoIterator<Item = BatchHeader>, from: Offset, end: Offset) -> bool {
+    let mut next = from;
+    for header in headers {
+        if header.base_offset > next || header.record_count <= header.last_offset_delta {
+            return false;
+        }
+        next = header.next_offset();
+    }
+    next >= end
+}
+
 impl Log {
     /// The offset up to which the log is compacted, or 0.
     pub fn cleaned_to(&self) -> Offset {
         Offset(self.cleaned_to)
+    }
+
+    /// The records below this offset may have replaced earlier ones. Unlike `cleaned_to`, it includes a cleaning that is
+    /// unfinished, that a crash has kept out of the checkpoint, or that another log did before this one copied it.
+    pub fn replacements_end(&self) -> Offset {
+        Offset(self.cleaned_to.max(self.landmarks.get(Landmark::Compacted)).min(self.log_end_offset))
+    }
+
+    /// Raises `replacements_end` for records that this log copies from one that was compacted up to `end`.
+    ///
+    /// # Errors
+    /// When the landmark cannot be written. The log is then offline.
+    pub fn note_compaction(&mut self, fs: &Fs, end: Offset) -> io::Result<()> {
+        self.names_changed += 1;
+        self.guarded(|log| log.landmarks.raise(fs, &log.dir, Landmark::Compacted, end.0))
     }
 
     /// Records the end offset of a completed cleaning. Its swaps become durable first: otherwise a power failure could
@@ -225,7 +253,7 @@ impl Log {
             // The sources are durable, so any later gap at their ends is caused by compaction.
             log.unflushed.forget_below(fs, &log.dir, log.recovery_point)?;
             let end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
-            log.landmarks.raise(fs, &log.dir, Landmark::Compacted, end_offset)?;
+            log.landmarks.raise(fs, &log.dir, Landmark::Compacted, end_offset.max(cleaned.known_to))?;
             let from = cleaning_dir(&log.dir);
             let mut existing = Vec::new();
             for name in SUFFIXES.map(|suffix| file_name(base_offset, suffix)) {

@@ -260,6 +260,7 @@ impl Log {
         let mut removed = std::mem::take(&mut self.segments);
         removed.reverse();
         segments::remove(fs, &self.dir, removed, fate)?;
+        self.landmarks.set(fs, &self.dir, Landmark::Compacted, 0)?;
         self.set_tiered(fs, false)?;
         self.segments.push(Segment::create(fs, &self.dir, start)?);
         self.leader_epochs.clear();

@@ -74,7 +74,7 @@ pub(super) async fn compare(
     let stored = stored_end(primary, partition.id).await?;
     let tail = starting_at(tail, common, aborted(fetched.aborted, stored, &epochs));
     // Compaction may have replaced records of both clusters with records of the tail.
-    let is_intact = has_start && partition.checkpoint().cleaned_to <= common;
+    let is_intact = has_start && partition.query_log(|log| log.replacements_end()).await?.0 <= common;
     Ok(Some((tail, if is_intact { Offset(common) } else { Offset::ZERO })))
 }
 

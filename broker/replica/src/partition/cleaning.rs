@@ -6,10 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Instant, TimeBounds};
+use bytes::Bytes;
+use host::{Fs, Instant, TimeBounds};
+use protocol::batch::batches;
 use protocol::ids::Offset;
 use settings::topic_settings::TopicSettings;
-use storage::{Cleanable, Cleaning, CleaningRules, CleaningStats, CleaningStep, Log};
+use storage::{Cleanable, Cleaning, CleaningRules, CleaningStats, CleaningStep, Log, has_every_offset};
 
 use super::Partition;
 use crate::disks::free_space::{FreeSpace, Writer};
@@ -55,17 +57,35 @@ pub(super) struct Cleanup {
 
 impl Cleanup {
     pub(super) fn new(log: &mut Log) -> Cleanup {
-        let cleaned_to = log.cleaned_to();
         Cleanup {
             end_at_clean_up: Offset::NONE,
-            cleaned_to,
-            tombstones_kept_from: cleaned_to,
+            cleaned_to: log.cleaned_to(),
+            tombstones_kept_from: log.replacements_end(),
             deleted: log.take_deleted(),
         }
     }
 }
 
 impl Partition {
+    /// Precedes the append of a leader's `records`. If they lack an offset, the leader may have compacted all that is
+    /// committed.
+    pub(super) fn note_leader_compaction(
+        &self,
+        fs: &Fs,
+        log: &mut Log,
+        records: &Bytes,
+        leader_high_watermark: Offset,
+    ) -> io::Result<()> {
+        let headers = batches(records.clone()).map_while(Result::ok).map(|batch| batch.header);
+        if has_every_offset(headers, log.log_end_offset(), log.log_end_offset()) {
+            return Ok(());
+        }
+        log.note_compaction(fs, leader_high_watermark)?;
+        let cleanup = &mut self.state().cleanup;
+        cleanup.tombstones_kept_from = cleanup.tombstones_kept_from.max(leader_high_watermark);
+        Ok(())
+    }
+
     /// Finds the part of the log that can be compacted now.
     pub async fn cleanable(
         self: &Arc<Self>,

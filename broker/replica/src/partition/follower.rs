@@ -195,6 +195,9 @@ impl Partition {
             log.truncate_fully_and_start_at(fs, log_start, Authority::LogStart)?;
         }
         begin_within_batch(fs, &mut log, log_start, &records)?;
+        if settings.compacted {
+            self.note_leader_compaction(fs, &mut log, &records, high_watermark)?;
+        }
         log.adopt_append_marks(&append_marks);
         let bytes = records.len() as u64;
         let appended = log.append_as_follower(fs, records, LeaderEpoch(leader_epoch), now_ms, &settings.log);
@@ -271,10 +274,8 @@ impl Partition {
             if let Some(target) = target(&log) {
                 let authority = partition.state().truncation_authority();
                 // Compaction may have replaced records before the cut with records after it.
-                let starts_again = partition.state().is_copy()
-                    && log.log_start_offset() < target
-                    && target < log.cleaned_to();
-                if target < log.high_watermark() {
+                let starts_again = log.log_start_offset() < target && target < log.replacements_end();
+                if target < log.high_watermark() || starts_again {
                     let gives_up_records = authority == Authority::UncommittedTail || starts_again;
                     if gives_up_records && partition.state().membership.is_eligible {
                         return Err(FollowError::Eligible);

@@ -340,6 +340,7 @@ impl Partition {
             copy.to.files.mark_tiered(fs).map_err(io)?;
         }
         copy.log.advance_log_start(fs, log.log_start_offset(), Authority::LogStart).map_err(io)?;
+        copy.log.note_compaction(fs, log.replacements_end()).map_err(io)?;
         let left = copy.log.take_deleted();
         left.iter().try_for_each(|path| fs.remove_file(path)).map_err(io)?;
         copy.log.close(fs).map_err(io)?;

@@ -69,6 +69,33 @@ fn swap_cleaned(
     }
 }
 
+/// A standby that cuts its log below a replacement must copy the log again.
+#[test]
+fn after_a_crash_a_log_knows_which_records_may_have_replaced_others() {
+    on_disk(|fs| {
+        let config = small_segments();
+        let mut log = open(fs, false, &config);
+        // Only the first segment changes.
+        for tag in 0..100 {
+            append(&mut log, fs, &keyed(&(tag % 99).to_string(), tag), &config);
+        }
+        log.roll(fs).expect("rolled");
+        log.flush(fs).expect("flushed");
+        log.set_high_watermark(log.log_end_offset());
+        let found = log.cleanable(fs, NO_LAGS, 1000).expect("looked at");
+        let config_of_output = LogConfig { segment_bytes: 1, ..config };
+        swap_cleaned(&mut log, fs, &found, &config_of_output, false).expect("cleaned");
+        drop(log);
+        let mut log = open(fs, false, &config);
+        assert_eq!(values(&mut log, fs, 0)[0].0, 1, "the record at 99 has replaced the first one");
+        assert_eq!((log.cleaned_to(), log.replacements_end()), (Offset(0), Offset(100)));
+
+        log.truncate_fully_and_start_at(fs, Offset(0), Authority::Operator).expect("emptied");
+        append(&mut log, fs, &keyed("k", 0), &config);
+        assert_eq!(log.replacements_end(), Offset(0));
+    });
+}
+
 /// Compaction was enabled later, so the topic has records without a key, which nothing replaces.
 #[test]
 fn records_without_a_key_outlive_every_cleaning() {

@@ -105,8 +105,13 @@ pub async fn list_offset(
 
 /// The log start of any replica.
 pub async fn own_log_start(node: &Node, partition: (&str, i32)) -> Result<i64, ErrorCode> {
+    own_offset(node, partition, EARLIEST).await
+}
+
+/// Like `list_offset`, for any replica.
+pub async fn own_offset(node: &Node, partition: (&str, i32), timestamp: i64) -> Result<i64, ErrorCode> {
     const DEBUGGING_REPLICA_ID: i32 = -2;
-    Ok(list_offset_as(DEBUGGING_REPLICA_ID, node, partition, EARLIEST).await?.offset)
+    Ok(list_offset_as(DEBUGGING_REPLICA_ID, node, partition, timestamp).await?.offset)
 }
 
 async fn list_offset_as(
