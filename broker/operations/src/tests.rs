@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod admin;
+mod batch_order;
 mod compacting;
 mod controller;
 mod copies;

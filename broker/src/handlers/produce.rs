@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   admit    admission.rs   authorizes and validates each batch, outside of the disk job
+//!   order    order.rs       rejects a batch that would overtake the retry of an earlier one
 //!   route    here           the local log, unless a feature takes the batch (mirror_source.rs, entry.rs)
 //!   append   here           the log writes a slice of the frame, so the batch is not copied
 //!   wait     waiting.rs     flushes, and commits for acks=all
@@ -14,6 +15,7 @@ mod duplicates;
 mod entry;
 mod flushes;
 mod mirror_source;
+mod order;
 mod paired;
 mod response;
 mod validation;
@@ -85,30 +87,38 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
                 Some(error) => Err((error, None)),
                 None => verified.next().unwrap_or_else(|| produce.target(topic, data.index)),
             };
-            let target = match found {
-                Ok(target) => target,
-                Err(refusal) => {
-                    partitions.push(explained(data.index, refusal));
-                    continue;
+            let earlier = order::take_rejection(&cx, topic, data);
+            let reply = match found {
+                Ok(target) => {
+                    let reply = match earlier {
+                        Some(refusal) => explained(data.index, refusal),
+                        None => {
+                            let written = produce.write(&target, data, &mut waiting, (at, partitions.len()));
+                            written.await.unwrap_or_else(|it| *it)
+                        }
+                    };
+                    count(&target.partition, &reply);
+                    reply
                 }
+                Err(refusal) => explained(data.index, refusal),
             };
-            target.partition.metrics.produce_requests.inc();
-            let reply = produce
-                .write(&target, data, &mut waiting, (at, partitions.len()))
-                .await
-                .unwrap_or_else(|it| *it);
-            if reply.error_code != ErrorCode::None.code() {
-                target.partition.metrics.failed_produce_requests.inc();
-            }
+            order::note_response(&cx, topic, data, &reply);
             partitions.push(reply);
         }
         response.responses.push(topic_response(topic, partitions));
     }
-    if image.configs.pair().is_some() {
-        Box::pin(produce.finish_in_pair(&request, &mut response)).await;
+    if is_stopped && image.configs.pair().is_some() {
+        paired::explain_stop(&cx, &request, &mut response);
     }
     response.throttle_time_ms = charge(&broker, &cx, &image, &request).as_millis() as i32;
     produce.wait(response, waiting).await
+}
+
+fn count(partition: &Partition, reply: &PartitionProduceResponse) {
+    partition.metrics.produce_requests.inc();
+    if reply.error_code != ErrorCode::None.code() {
+        partition.metrics.failed_produce_requests.inc();
+    }
 }
 
 /// The topics that the response has, in its order.
@@ -140,6 +150,11 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
 
 fn records(data: &PartitionProduceData) -> Option<Bytes> {
     data.records.as_ref()?.to_bytes()
+}
+
+/// The header of an idempotent producer's batch.
+fn sequenced_header(data: &PartitionProduceData) -> Option<BatchHeader> {
+    BatchHeader::read(&records(data)?).ok().filter(BatchHeader::has_producer_id)
 }
 
 fn is_transactional(records: &[u8]) -> bool {

@@ -1,15 +1,17 @@
 //! The context of a request that a handler receives: client, listener and API version.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use host::Mutex;
 use protocol::access::{Operation, Principal, Resource, ResourceType};
 use protocol::config::SecurityProtocol;
 use protocol::header::RequestHeader;
-use protocol::{ApiKey, Str};
+use protocol::{ApiKey, ErrorCode, Str};
 
 use crate::api_versions::ClientSoftware;
 use crate::server::Shared;
@@ -61,6 +63,8 @@ pub struct Peer {
     pub(crate) represented: OnceLock<Box<Represented>>,
     /// The correlation id of the first request that a cluster of a pair has rejected because of its role.
     pub first_rejected: OnceLock<i32>,
+    /// The batches that would overtake a rejected one, with the error of that one. The broker defines the key.
+    pub rejected_successors: Mutex<BTreeMap<u64, (ErrorCode, Option<Str>)>>,
     /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
     pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Whether the peer is in another zone. The broker defines the encoding.

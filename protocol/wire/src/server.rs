@@ -258,6 +258,7 @@ impl Inner {
             is_broker: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
             first_rejected: std::sync::OnceLock::new(),
+            rejected_successors: Mutex::default(),
             quota_accounts: std::sync::OnceLock::new(),
             zone: Default::default(),
             queued_batches: Default::default(),

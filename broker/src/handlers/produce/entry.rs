@@ -134,7 +134,7 @@ impl Produce<'_> {
         let stream_shard = data.stream_shard;
         let conditions =
             CarriedBatch { requires_min_isr, expected_offset, stream_shard, ..Default::default() };
-        // `paired.rs` explains the second reason.
+        // After a fail-over, the log would take the next batch for the gap that it accepts.
         let disconnects_on_error =
             self.acks == 0 || (settings.log.failover_epoch > 0 && header.has_producer_id());
         let submission = Submission {
