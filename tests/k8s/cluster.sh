@@ -220,10 +220,11 @@ power_off() {
 client() { inside unshare -m --propagation private sh -c 'mount --bind "$0" /etc/resolv.conf; exec "$@"' "$conf/resolv.conf" "$@"; }
 
 image() {
-  local n
+  local n name
+  name=$(tar -xOf "$1" ./index.json | grep -om1 'localhost/weir:[^"]*')
   for n in $(kubectl get nodes -o name | sed 's/.*node//'); do
     ctr "$n" images import --base-name localhost/weir "$1" > /dev/null
-    ctr "$n" images tag --force "$(ctr "$n" images list -q | grep '^localhost/weir:[0-9]' | head -n 1)" "localhost/weir:$2" > /dev/null
+    ctr "$n" images tag --force "$name" "localhost/weir:$2" > /dev/null
   done
 }
 

@@ -21,6 +21,7 @@ step() { printf '%(%T)T %s\n' -1 "$*"; }
 fail() {
   echo "failed: $*" >&2
   kubectl get pods >&2
+  kubectl logs -l job-name --all-containers --ignore-errors --prefix --tail 10 >&2 || true
   kubectl logs "deployment/$release-reconciler" --tail 10 >&2 || true
   exit 1
 }

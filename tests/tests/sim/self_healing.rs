@@ -72,6 +72,8 @@ fn run(seed: u64, broken: Broken) -> Outcome {
     }
     let lost = 11 + rig.below(6) as i32;
     rig.cluster.crash(lost, CrashKind::Power);
+    // The balancer waits after each fault, so the quiet time cannot begin earlier, even if this broker has no replicas.
+    rig.watcher.changed_at = rig.cluster.world.now();
     rig.until("the lost broker is replaced", |rig| rig.replicas_on(lost) == 0 && rig.is_whole());
     rig.assert_converges();
     rig.assert_has_all_records();

@@ -355,9 +355,12 @@ fn a_controller_without_a_broker_reports_its_full_and_its_hung_disk() {
     shell(r#"head -c 100M /dev/zero > "$1/core" 2> /dev/null"#, &disk.0);
     let mut names = 0..;
     LONG_WAIT.until("the disk is full", || {
-        // The metadata log has allocated a few megabytes in advance.
+        // The metadata log allocates a few megabytes in advance, and finds such room again after its first failure. Each
+        // quota is a record with both names.
+        let quotas =
+            "producer_byte_rate=1000 consumer_byte_rate=1000 request_percentage=1 controller_mutation_rate=1";
         for number in names.by_ref().take(5) {
-            cli.run(&format!("quota set --user {number:030000} producer_byte_rate=1000"));
+            cli.run(&format!("quota set --user {number:030000} --client-id {number:030000} {quotas}")).out();
         }
         prometheus.names().contains(&"DiskFull".to_owned())
     });

@@ -128,7 +128,11 @@ impl Sites {
     pub(super) fn records(&self, site: usize, topic: &str) -> Vec<Value> {
         let consume =
             format!("consume {topic} --from earliest --exit-at-end --read-committed --timeout 60 -o json");
-        self.admin(site, &consume).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        let mut records: Vec<Value> =
+            self.admin(site, &consume).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        // The leaders respond in any order. The sort keeps the order within a partition.
+        records.sort_by_key(|record| record["partition"].as_i64());
+        records
     }
 
     pub(super) fn saved_values(&self, site: usize, topic: &str) -> BTreeSet<String> {

@@ -173,7 +173,7 @@ impl Rig {
         let result = self.run(async move { client.reassign((topic, index), replicas).await });
         let partition = self.partition(topic, index);
         if result == Some(ErrorCode::None) && partition.is_reassigning() && target_of(&partition) == target {
-            self.watcher.ordered.insert(key, target.to_vec());
+            self.watcher.ordered.insert(key, partition);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Compares successive images, and panics if the balancer does harm.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::balancer::{self, MoveNote, Purpose};
@@ -22,8 +23,8 @@ pub(super) struct Watcher {
     pub(super) started: Vec<(NamedPartition, MoveNote)>,
     /// When the replicas of a partition or their directories last changed.
     pub(super) changed_at: Duration,
-    /// The targets of an operator's running moves.
-    pub(super) ordered: BTreeMap<NamedPartition, Vec<i32>>,
+    /// Each partition that an operator moves, as it was when the move began. That can be later than `last`.
+    pub(super) ordered: BTreeMap<NamedPartition, Arc<Partition>>,
 }
 
 pub(super) fn target_of(partition: &Partition) -> Vec<i32> {
@@ -77,13 +78,14 @@ impl Watcher {
                 "{DROPPED_EARLY}: {before:?} {after:?}"
             );
         }
-        if let Some(target) = self.ordered.get(key) {
+        if let Some(ordered) = self.ordered.get(key) {
+            let target = target_of(ordered);
             // Between two images, the operator's move can end and one of the balancer can start.
             let has_ended = target.iter().all(|id| is_settled(after, id))
-                && before.removing.iter().all(|id| !is_settled(after, id));
+                && ordered.removing.iter().all(|id| !is_settled(after, id));
             let is_followed = has_ended && after.is_reassigning();
             assert!(
-                is_followed || target_of(after) == *target,
+                is_followed || target_of(after) == target,
                 "the operator's move of {key:?} was changed: {after:?}"
             );
             if has_ended {
