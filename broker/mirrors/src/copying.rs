@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
-use super::group_progress::{Arrivals, GroupOffsets};
+use super::group_progress::Arrivals;
 use super::rate_limit::{RateLimit, Turn};
 use super::source::{cluster, node_options};
 use super::status::MirrorStatus;
@@ -28,7 +28,6 @@ pub(super) struct Copying {
     pub(super) source: Cluster,
     pub(super) node_options: NodeOptions,
     pub(super) status: Arc<MirrorStatus>,
-    pub(super) groups: GroupOffsets,
     pub(super) arrivals: Arrivals,
     /// Set in a pair.
     pub(super) standby: Option<Standby>,
@@ -58,7 +57,6 @@ impl Copying {
             source,
             node_options,
             status,
-            groups: GroupOffsets::default(),
             arrivals: Arrivals::default(),
             standby,
             rate_limit,

@@ -302,6 +302,7 @@ async fn apply_response(
     let followed = &item.followed;
     let partition = &item.followed.partition;
     let now = copying.context.host.clock().now();
+    let bytes = data.records.as_ref().map_or(0, |records| records.len());
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
             let response = (data.diverging_epoch.epoch, Offset(data.diverging_epoch.end_offset));
@@ -320,6 +321,9 @@ async fn apply_response(
         ErrorCode::OffsetOutOfRange => out_of_range(copying, &item).await,
         error => Err(NotCopied::Refused(error)),
     };
+    // This response may be the first that shows the backlog.
+    let new_backlog = || backlog_since(copying, partition.id, partition.offsets().log_end);
+    copying.count(bytes, item.backlog_since.or_else(new_backlog).is_some());
     match done {
         Ok(skip) => {
             fetcher.succeeded(followed);
@@ -429,8 +433,6 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
         item.requested_at,
         context.host.clock().now(),
     );
-    // This response may be the first that shows the backlog.
-    copying.count(bytes, item.backlog_since.or_else(|| backlog_since(copying, partition.id, end)).is_some());
     Ok(())
 }
 
@@ -446,7 +448,13 @@ async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<Skip, NotCop
     };
     let start = offset(EARLIEST).await?;
     let end = offset(LATEST).await?;
-    mend(copying, item, Divergence::of(item.position, start, end), start).await
+    let skip = mend(copying, item, Divergence::of(item.position, start, end), start).await?;
+    // No record of an empty source would move the end of the copy across the gap.
+    if start == end && partition.offsets().log_end < end {
+        let now_ms = copying.context.host.clock().latest_ms();
+        local_copy::end_gap(partition, item.followed.leader_epoch, end, now_ms).await?;
+    }
+    Ok(skip)
 }
 
 async fn mend(

@@ -20,7 +20,7 @@ pub(super) struct LastSync {
 pub(super) type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
 
 /// The groups that this broker coordinates.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct GroupOffsets(pub(super) Mutex<LastSyncs>);
 
 /// A group that waits for its offsets.

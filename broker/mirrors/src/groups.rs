@@ -113,9 +113,11 @@ pub(super) async fn run(copying: Arc<Copying>) {
     let clock = copying.context.host.clock();
     loop {
         clock.sleep(bounds::MIRROR_GROUPS_INTERVAL).await;
-        let groups = groups_at_source(&copying).await;
+        let (groups, is_complete) = groups_at_source(&copying).await;
         logging::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
-        copying.groups.0.lock().retain(|group, _| groups.contains_key(group));
+        if is_complete {
+            copying.status.groups.0.lock().retain(|group, _| groups.contains_key(group));
+        }
         let committed = groups.iter().filter(|(_, (kind, _))| *kind == OffsetKind::Committed);
         let committed: Vec<_> = committed.map(|(group, (_, broker))| (group.clone(), *broker)).collect();
         let mut read = Box::pin(copying.source.committed_offsets_of(&committed)).await;
@@ -144,12 +146,13 @@ fn log_failure(copying: &Copying, group: &Str, why: &SyncError) {
 }
 
 /// The source's groups that this mirror copies and this broker coordinates, each with its coordinator there.
-async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, (OffsetKind, i32)> {
-    let mut found = BTreeMap::new();
+/// Also returns whether all brokers have listed their groups.
+async fn groups_at_source(copying: &Copying) -> (BTreeMap<Str, (OffsetKind, i32)>, bool) {
+    let (mut found, mut is_complete) = (BTreeMap::new(), true);
     // A broker that leads no mirrored partition has no metadata of the source yet.
     if let Err(error) = copying.source.refresh(Some(&[])).await {
         logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the brokers of the source");
-        return found;
+        return (found, false);
     }
     for id in copying.source.view().brokers.keys() {
         let Some(node) = copying.source.broker(*id) else { continue };
@@ -157,9 +160,11 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, (OffsetKind, i32)>
             Ok(response) => response,
             Err(error) => {
                 logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the groups of the source");
+                is_complete = false;
                 continue;
             }
         };
+        is_complete &= response.error_code == ErrorCode::None.code();
         if is_denied(ErrorCode::from_code(response.error_code)) {
             logging::warn!(
                 mirror = %copying.mirror.name,
@@ -175,7 +180,7 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, (OffsetKind, i32)>
             }
         }
     }
-    found
+    (found, is_complete)
 }
 
 async fn presence(context: &MirrorContext, group: &Str) -> Result<Presence, ErrorCode> {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use host::{DiskGone, Fs, OpenMode};
 use metadata::pair::Phase;
 use protocol::Str;
-use protocol::batch::{BatchError, TimestampType, batches, end_transaction_batch};
+use protocol::batch::{Batch, BatchError, TimestampType, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use replica::partition::{CopyStatus, LockedCopy, Partition};
 use settings::write_policy::CopyEnd;
@@ -190,6 +190,20 @@ pub(super) async fn cut(
         copy.change(|log| log.truncate_to(fs, end, Authority::UncommittedTail))
     })
     .await
+}
+
+/// Moves the log end offset up to `end` with a batch that has no records.
+pub(super) async fn end_gap(
+    partition: &Arc<Partition>,
+    leader_epoch: i32,
+    end: Offset,
+    now_ms: i64,
+) -> Result<(), MirrorError> {
+    let position = position(partition, leader_epoch).ok_or(MirrorError::Stale)?;
+    let mut batch = Batch::empty(end.0 - 1..end.0);
+    batch.header.leader_epoch = LeaderEpoch(position.last_epoch);
+    let records = batch.to_bytes();
+    append(partition, MirroredRecords { leader_epoch, log_end: position.offset, records, now_ms }).await
 }
 
 /// Removes all records. The copy restarts at `start`.

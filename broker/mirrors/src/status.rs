@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::{Instant, Mutex};
@@ -12,6 +13,7 @@ use protocol::ids::{Offset, PartitionId};
 use protocol::messages::describe_log_dirs_response::{RefusedTopic, SourceStatus};
 
 use crate::error::SyncError;
+use crate::group_progress::GroupOffsets;
 
 /// A standby does not report shorter failures, such as those while a coordinator loads.
 const FAILURE_TIME_MIN: Duration = Duration::from_secs(5);
@@ -167,10 +169,11 @@ pub(super) struct MirrorStatus {
     pub(super) started: Instant,
     last_check: Mutex<SourceCheck>,
     copies: Mutex<BTreeMap<PartitionId, CopyProgress>>,
+    pub(super) groups: Arc<GroupOffsets>,
 }
 
 impl MirrorStatus {
-    /// Keeps what `former` knows about the loss, which continues to grow in a paused mirror.
+    /// Keeps what `former` knows about the loss, which continues to grow in a paused mirror, and about groups.
     pub(super) fn new(is_paired: bool, former: Option<&MirrorStatus>, now: Instant) -> MirrorStatus {
         let mut copies = former.map(MirrorStatus::all).unwrap_or_default();
         for progress in copies.values_mut() {
@@ -180,7 +183,8 @@ impl MirrorStatus {
             progress.current.take_if(|_| !is_paired);
         }
         let started = former.map_or(now, |former| former.started);
-        MirrorStatus { is_paired, started, last_check: Mutex::default(), copies: Mutex::new(copies) }
+        let groups = former.map(|former| Arc::clone(&former.groups)).unwrap_or_default();
+        MirrorStatus { is_paired, started, last_check: Mutex::default(), copies: Mutex::new(copies), groups }
     }
 
     /// Records the result of querying the source. Only the owner knows which topics are not copied.

@@ -313,12 +313,17 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
     }
 }
 
-/// The id is no proof, because a new cluster may have been given that of its source.
+/// The id is no proof, because a new cluster may have been given that of its source. Only a standby has the topic ids of
+/// another cluster, and it never has its cluster id. The addresses differ between listeners.
 async fn is_same_cluster(client: &Client, source: &Client) -> Result<bool, String> {
     client.metadata(Some(&[])).await?;
     let (here, there) = (client.cluster.view(), source.cluster.view());
-    let has_same_broker = here.brokers.iter().any(|(id, address)| there.brokers.get(id) == Some(address));
-    Ok(here.cluster_id == there.cluster_id && has_same_broker)
+    if here.cluster_id != there.cluster_id {
+        return Ok(false);
+    }
+    let (own_topics, other_topics) = (client.topic_names().await?, source.topic_names().await?);
+    Ok(own_topics.keys().any(|id| other_topics.contains_key(id))
+        || here.brokers.iter().any(|(id, address)| there.brokers.get(id) == Some(address)))
 }
 
 async fn cut_over(client: &Client, wait_limit: WaitLimit, args: MirrorCutoverArgs) -> Result<Output, String> {

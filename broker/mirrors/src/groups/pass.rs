@@ -91,7 +91,7 @@ async fn store(
     // No client commits in a standby, so the offsets of its primary replace all others.
     let mut seen = None;
     if copying.standby.is_none() {
-        let seen = seen.insert(copying.groups.0.lock().get(name).cloned().unwrap_or_default());
+        let seen = seen.insert(copying.status.groups.0.lock().get(name).cloned().unwrap_or_default());
         let has_lived_here =
             here.keys().any(|it| !seen.contains_key(it)) && presence(context, name).await? != Presence::None;
         wanted.retain(|partition, there| {
@@ -106,7 +106,7 @@ async fn store(
     if !wanted.is_empty() && !kind.store(context, name, &wanted).await? {
         return Err(ErrorCode::NonEmptyGroup.into());
     }
-    copying.groups.0.lock().extend(seen.map(|seen| (name.clone(), seen)));
+    copying.status.groups.0.lock().extend(seen.map(|seen| (name.clone(), seen)));
     Ok(())
 }
 

@@ -186,6 +186,8 @@ impl<'a> Cutover<'a> {
     /// Fails if clients would lose something by the move. The cut-over waits for the groups later.
     async fn compare(&mut self) -> Result<(), AdminError> {
         let Some((source, mirror)) = &self.source else { return Ok(()) };
+        let checked = self.check_topics(source).await;
+        checked.map_err(|error| error.context(|why| format!("nothing was cut over: {why}")))?;
         let scope = Scope { topics: &self.topics, has_contents: true, groups: None };
         let found = comparison::of_copies(self.client, source, scope, Some(mirror)).await?;
         let failures = found.failures(Sides::MIRROR);
@@ -198,6 +200,19 @@ impl<'a> Cutover<'a> {
         }
         self.notes.extend(failures.into_iter().chain(found.notes(Sides::MIRROR)));
         Ok(())
+    }
+
+    /// Fails if the source no longer has the topic of a copy, which then cannot catch up.
+    async fn check_topics(&self, source: &Client) -> Result<(), AdminError> {
+        let recreated = source::recreated(self.client, &source.metadata(None).await?.topics).await?;
+        let unknown = source::remove_unknown(source, &mut self.partitions.clone()).await?;
+        let (topic, why) = match (recreated.intersection(&self.topics).next(), unknown.first()) {
+            (Some(topic), _) => (topic, format!("topic {topic} was deleted and created again at the source")),
+            (None, Some(topic)) => (topic, format!("topic {topic}: {}", source::UNKNOWN)),
+            (None, None) => return Ok(()),
+        };
+        let advice = format!("; delete the copy, or keep it with --source-is-lost --topic {topic}");
+        Err(AdminError::new(ErrorKind::Conflict, why).about(format!("topic {topic}")).with_advice(&advice))
     }
 
     /// The result of a dry run, which waits for nothing.
@@ -379,13 +394,8 @@ impl<'a> Cutover<'a> {
         if let Some(why) = left_behind(&ends, &offsets(source, &self.partitions).await?) {
             return Err(AdminError::new(ErrorKind::Conflict, why));
         }
+        self.check_topics(source).await?;
         let there = source.metadata(None).await?.topics;
-        if let Some(name) = source::recreated(self.client, &there).await?.intersection(&self.topics).next() {
-            let why = format!("topic {name} was deleted and created again at the source");
-            return Err(AdminError::new(ErrorKind::Conflict, why)
-                .about(format!("topic {name}"))
-                .with_advice("; see `weir mirror describe` for the state of its copy"));
-        }
         let count = |topic: &Str| self.partitions.iter().filter(|(of, _)| of == topic).count();
         let is_larger = |topic: &&protocol::messages::metadata_response::MetadataResponseTopic| {
             let name = topic.name.as_ref().filter(|name| self.topics.contains(*name));

@@ -18,7 +18,7 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(30);
 const UNASSIGNED_EPOCH: i32 = 1;
 
 /// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
-/// already, and on group settings that are missing here.
+/// already or are ahead here, and on group settings that are missing here.
 pub(super) async fn await_copied(
     client: &Client,
     source: &Client,
@@ -37,7 +37,7 @@ pub(super) async fn await_copied(
         let mut local = all_groups(client).await?;
         local.retain(|group| group.has_positions() && there.contains_key(group.name.as_str()));
         let mut here = groups::positions_of(client, &local).await;
-        let mut behind = Vec::new();
+        let (mut behind, mut ahead) = (Vec::new(), Vec::new());
         for listed in std::mem::take(&mut open) {
             let group = Str::from(listed.name.as_str());
             let mut there = match listed.is_share() {
@@ -56,10 +56,14 @@ pub(super) async fn await_copied(
                 continue;
             }
             // A client that assigns its partitions itself commits without being a member.
-            behind.extend((difference.here < difference.there).then(|| difference.obstacle(&group)));
+            match difference.here < difference.there {
+                true => behind.push(difference.obstacle(&group)),
+                false => ahead.push(difference.warning(&group)),
+            }
             open.push(listed);
         }
         if open.is_empty() || !deadline.pause(clock, clock.now() - begun).await {
+            notes.extend(ahead);
             return behind.into_iter().next().map_or(Ok(notes), Err);
         }
     }
@@ -142,6 +146,15 @@ impl GroupDifference {
                  {topic}-{partition}; its offset at the source is {there}"
             ),
         })
+    }
+
+    /// A note on a group that is ahead here and never had members here.
+    fn warning(&self, group: &Str) -> String {
+        let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
+        format!(
+            "group {group} has offset {here} of {topic}-{partition} here, but {there} at the source; unless its consumers \
+             have read these records here, use `weir group reset-offsets` so that they do not skip them"
+        )
     }
 
     fn obstacle(&self, group: &Str) -> AdminError {

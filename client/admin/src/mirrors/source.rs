@@ -11,6 +11,7 @@ use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::ownership::SCHEMAS_TOPIC;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{CollectMap, ErrorCode, Str, Uuid};
+use wire::client::NamedPartition;
 
 use super::{Known, all_known};
 use crate::AdminError;
@@ -184,6 +185,22 @@ async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, AdminE
     })
 }
 
+/// Why the source does not list a topic.
+pub const UNKNOWN: &str = "the source has deleted it, or this user may not describe it";
+
+/// Removes the partitions that the source does not list, and returns their topics.
+pub async fn remove_unknown(
+    source: &Client,
+    partitions: &mut Vec<NamedPartition>,
+) -> Result<BTreeSet<Str>, AdminError> {
+    let topics = source.metadata(None).await?.topics;
+    let counts: BTreeMap<Str, usize> =
+        topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect();
+    let is_unknown =
+        |(topic, index): &mut NamedPartition| counts.get(topic).is_none_or(|count| *index as usize >= *count);
+    Ok(partitions.extract_if(.., is_unknown).map(|(topic, _)| topic).collect())
+}
+
 /// The topics of the source, `there`, that were deleted and created again since this cluster began to copy them.
 pub async fn recreated(
     client: &Client,
@@ -211,8 +228,7 @@ pub async fn await_recreated(
     let clock = client.host.clock();
     let replaced = deadline.at_most(ADDED_WITHIN, clock.now());
     loop {
-        // The comparison names what the user may not read.
-        let mut outdated = recreated(client, &source.metadata(None).await?.topics).await.unwrap_or_default();
+        let mut outdated = recreated(client, &source.metadata(None).await?.topics).await?;
         outdated.retain(|topic| requested.is_empty() || requested.iter().any(|name| **name == **topic));
         if outdated.is_empty() || !replaced.pause(clock, Duration::ZERO).await {
             return Ok(outdated);

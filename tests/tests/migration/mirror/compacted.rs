@@ -1,6 +1,7 @@
 //! Tests that keys deleted from a compacted source topic are deleted from the copy, even after a long pause.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use super::{WAIT, copies, is_copied, source_file};
@@ -178,4 +179,20 @@ fn a_rate_limit_lets_records_arrive_in_small_steps() {
         Some(weir(&here.bootstrap(), &read).out).filter(|keys| !keys.is_empty())
     });
     assert!(keys.matches(',').count() <= 2, "{keys}");
+}
+
+#[test]
+fn a_rate_limit_counts_records_that_cannot_be_appended() {
+    const RECORD_BYTES: usize = 500_000;
+    let (source, here) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), Cli(here.bootstrap()));
+    tests::command::weir_with_input(&there, "produce table -p 0", "x".repeat(RECORD_BYTES)).out();
+    let log = source.data().join("table-0/00000000000000000000.log");
+    std::fs::File::options().write(true).open(log).unwrap().write_all_at(b"y", 1_000).unwrap();
+    let from = source_file(source.dir.path(), &there);
+    here.run(&format!("mirror create m --from {from} --topics table --set bytes.per.second.max=1000")).out();
+    WAIT.until("the batch is refused", || here.run("mirror describe m").out.contains("cannot be appended"));
+    std::thread::sleep(Duration::from_secs(2));
+    let sent = source.sample(r#"kafka_server_brokertopicmetrics_bytesout_total{topic="table"}"#).unwrap();
+    assert!(sent < 2.0 * RECORD_BYTES as f64, "{sent} bytes");
 }

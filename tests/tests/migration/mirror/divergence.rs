@@ -2,8 +2,8 @@
 //! suggests must work.
 
 use super::{WAIT, copies, source_file};
-use tests::command::{weir, weir_json, weir_with_input};
-use tests::process::{CLUSTER_ID, Node};
+use tests::command::{Cli, weir, weir_json, weir_with_input};
+use tests::process::{CLUSTER_ID, Node, runtimes};
 use tests::wait::ensure;
 
 fn produce(bootstrap: &str, topic: &str, lines: usize) {
@@ -71,6 +71,38 @@ fn divergence_is_reported_and_other_topics_continue() {
     await_end(&here, "anew", 7);
     let verified = weir(&here, &["mirror", "verify", "m", "--from", &from]);
     assert_eq!(verified.code, 0, "{}\n{}", verified.out, verified.err);
+}
+
+#[test]
+fn a_copy_that_skips_reaches_the_end_of_an_empty_source_and_can_be_cut_over() {
+    let (mut source, mut copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    produce(&there.0, "quiet", 10);
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics quiet --set on.divergence=skip")).out();
+    await_end(&here.0, "quiet", 10);
+    for (first, end) in [(10, 100), (101, 200)] {
+        here.run("mirror pause m").out();
+        // The skipped records have another leader epoch than the last copied one.
+        source.stop();
+        source.launch();
+        produce(&there.0, "quiet", end - first);
+        there.run(&format!("topic delete-records quiet --before {end}")).out();
+        here.run("mirror resume m").out();
+        await_end(&here.0, "quiet", end as i64);
+        copy.kill();
+        copy.launch();
+        if end == 100 {
+            produce(&there.0, "quiet", 1);
+        }
+        here.run(&format!("mirror verify m --from {from} --wait")).out();
+    }
+    here.run(&format!("mirror cutover m --from {from}")).out();
+    produce(&here.0, "quiet", 1);
+    let offsets = here.run("consume quiet --from earliest --exit-at-end --format %o,").out();
+    assert_eq!(offsets, "0,1,2,3,4,5,6,7,8,9,100,200,");
+    let read = ["-b", &here.0, "-C", "-t", "quiet", "-e", "-q", "-f", "%o,"];
+    assert_eq!(runtimes::kcat(&read, b""), offsets);
 }
 
 #[test]

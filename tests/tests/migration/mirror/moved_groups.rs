@@ -112,3 +112,39 @@ fn a_consumer_that_assigns_its_partitions_continues_at_its_source_offset() {
     source.kill();
     assert_eq!(weir_json(&here, &["group", "describe", "g"])[0]["current_offset"], 301);
 }
+
+#[test]
+fn a_reset_at_the_source_is_copied_after_a_pause_and_named_after_a_restart() {
+    let (source, mut node) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), node.bootstrap());
+    weir(&there, &["topic", "create", "orders"]).out();
+    produce(&there, 0..20);
+    let reset = |offset: &str| {
+        weir(
+            &there,
+            &["group", "reset-offsets", "g", "--topic", "orders", "--to-offset", offset, "--execute"],
+        )
+        .out();
+    };
+    let from = source_file(source.dir.path(), &there);
+    reset("20");
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
+    weir(&here, &["mirror", "verify", "m", "--from", &from, "--wait"]).out();
+    let has_offset =
+        |offset: i64| weir_json(&here, &["group", "describe", "g"])[0]["current_offset"] == offset;
+    WAIT.until("the group is copied", || {
+        weir(&here, &["group", "describe", "g"]).code == 0 && has_offset(20)
+    });
+
+    weir(&here, &["mirror", "pause", "m"]).out();
+    reset("9");
+    weir(&here, &["mirror", "resume", "m"]).out();
+    WAIT.until("the reset is copied", || has_offset(9));
+
+    node.kill();
+    reset("4");
+    node.launch();
+    let cutover = weir(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "1"]);
+    let warning = "group g has offset 9 of orders-0 here, but 4 at the source";
+    assert!(cutover.code == 0 && cutover.err.contains(warning), "{cutover:?}");
+}

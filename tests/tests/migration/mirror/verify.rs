@@ -2,7 +2,7 @@
 
 use super::{WAIT, is_copied, source_file};
 use tests::command::{Cli, weir, weir_json, weir_with_input};
-use tests::process::Node;
+use tests::process::{CLUSTER_ID, Node, free_port};
 
 fn produce(bootstrap: &str, lines: usize) {
     let text: String = (0..lines).map(|n| format!("record {n}\n")).collect();
@@ -84,25 +84,48 @@ fn another_topic_of_the_same_name_is_never_equal() {
         format!("mirror verify m --from {from} --resume {}/verified.json", source.dir.path().display());
     here.run(&format!("{verify} --wait")).out();
 
-    let own = source_file(copy.dir.path(), &here.0);
-    for command in ["verify", "cutover"] {
-        let refused = here.run(&format!("mirror {command} m --from {own}"));
-        assert!(
-            refused.code == 1 && refused.err.contains("names this cluster, not its source"),
-            "{refused:?}"
-        );
-    }
-
     here.run("mirror pause m").out();
     there.run("topic delete orders").out();
     create(10);
     let failed = here.run(&verify);
     assert!(failed.code == 1 && failed.err.contains("deleted and created again"), "{failed:?}");
+    produce(&there.0, 10);
+    let refused = here.run(&format!("mirror cutover m --from {from}"));
+    assert!(refused.code == 1 && refused.err.contains("deleted and created again"), "{refused:?}");
 
     here.run("topic delete orders").out();
     here.run("mirror resume m").out();
     let rows = here.rows(&format!("{verify} --wait"), &["from", "to", "equal"]);
-    assert_eq!(rows, serde_json::json!([[0, 10, true]]), "the new copy is compared from its start");
+    assert_eq!(rows, serde_json::json!([[0, 20, true]]), "the new copy is compared from its start");
+}
+
+#[test]
+fn no_listener_of_the_copy_is_taken_for_its_source() {
+    // Only an ordinary mirror may have the cluster id of its source.
+    for (mode, of_source) in [("--topics orders", &[CLUSTER_ID][..]), ("--standby", &[])] {
+        let [first, second, controller] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        let mut copy = Node::unstarted(1, &[CLUSTER_ID]).remove(0);
+        copy.add_settings([
+            format!("listeners=PLAINTEXT://{first},OTHER://{second},CONTROLLER://{controller}"),
+            format!("controller.quorum.voters={}@{controller}", copy.id()),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT".into(),
+        ]);
+        copy.launch();
+        let source = Node::start(of_source);
+        let (there, here) = (source.bootstrap(), Cli(first.clone()));
+        produce(&there, 10);
+        let from = source_file(source.dir.path(), &there);
+        here.run(&format!("mirror create m --from {from} {mode}")).out();
+        here.run(&format!("mirror verify m --from {from} --wait")).out();
+        for (listener, command) in
+            [(&first, "verify"), (&first, "cutover"), (&second, "verify"), (&second, "cutover")]
+        {
+            let own = source_file(copy.dir.path(), listener);
+            let refused = here.run(&format!("mirror {command} m --from {own}"));
+            let is_named = refused.err.contains("names this cluster, not its source");
+            assert!(refused.code == 1 && is_named, "{mode}: {refused:?}");
+        }
+    }
 }
 
 #[test]
@@ -122,4 +145,13 @@ fn a_deleted_topic_and_records_that_were_never_copied_are_named_and_the_rest_is_
     let failed = here.run(&format!("mirror verify m --from {from}"));
     assert!(failed.code == 1 && failed.err.contains("topic gone is not compared"), "{failed:?}");
     assert!(failed.err.contains("orders-0: offsets 0 to 9 are not copied"), "{failed:?}");
+
+    let refused = here.run(&format!("mirror cutover m --from {from} --dry-run"));
+    assert!(
+        refused.code == 1 && refused.err.contains("topic gone: the source has deleted it"),
+        "{refused:?}"
+    );
+    here.run("mirror resume m").out();
+    here.run("mirror cutover m --source-is-lost --topic gone").out();
+    assert!(!here.run(&format!("mirror cutover m --from {from} --dry-run")).err.contains("topic gone"));
 }

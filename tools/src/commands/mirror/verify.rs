@@ -2,7 +2,7 @@
 
 mod records;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -55,7 +55,10 @@ pub(super) async fn run(
     };
     let mut output = Output::new(&COLUMNS).only_in_json(1);
     let mut partitions = known.partitions(&args.name, &args.topics)?;
-    remove_unknown(&source, &mut partitions, args.accept_differences, &mut output).await?;
+    for topic in source::remove_unknown(&source, &mut partitions).await? {
+        let remedy = (!args.accept_differences).then_some("delete the copy, or add --accept-differences");
+        report_risk(&mut output, format!("topic {topic} is not compared: {}", source::UNKNOWN), remedy);
+    }
     let ends = wait_for_copies(client, &source.cluster, &partitions, args.wait.then_some(deadline)).await?;
     let mut file = match &args.resume {
         Some(path) => Some(ProgressFile::open(&client.host, path, &args.name).await?),
@@ -100,27 +103,6 @@ pub(super) async fn run(
         progress.add(1);
     }
     Ok(output)
-}
-
-/// Removes the partitions that the source does not list, and reports their topics.
-async fn remove_unknown(
-    source: &Client,
-    partitions: &mut Vec<NamedPartition>,
-    is_accepted: bool,
-    output: &mut Output,
-) -> Result<(), AdminError> {
-    let topics = source.metadata(None).await?.topics;
-    let counts: BTreeMap<Str, usize> =
-        topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect();
-    let is_unknown =
-        |(topic, index): &mut NamedPartition| counts.get(topic).is_none_or(|count| *index as usize >= *count);
-    let unknown: BTreeSet<Str> = partitions.extract_if(.., is_unknown).map(|(topic, _)| topic).collect();
-    let remedy = (!is_accepted).then_some("delete the copy, or add --accept-differences");
-    for topic in unknown {
-        let cause = "the source has deleted it, or this user may not describe it";
-        report_risk(output, format!("topic {topic} is not compared: {cause}"), remedy);
-    }
-    Ok(())
 }
 
 /// A mirror copies the offsets of a group after their records, so `waits` gives it time for that.
