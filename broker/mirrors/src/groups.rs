@@ -31,6 +31,15 @@ use crate::error::SyncError;
 /// The offsets of one group, by partition.
 pub(super) type CommittedOffsets = BTreeMap<TopicPartition, CommittedOffset>;
 
+/// An offset of a group in this cluster.
+struct LocalOffset {
+    committed: CommittedOffset,
+    /// Whether it is known that a mirror has stored it, and no consumer has committed since.
+    is_copied: bool,
+}
+
+type LocalOffsets = BTreeMap<TopicPartition, LocalOffset>;
+
 /// How a type of group stores its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetKind {
@@ -60,7 +69,7 @@ impl OffsetKind {
         context: &MirrorContext,
         group: &Str,
         requested: &CommittedOffsets,
-    ) -> Result<CommittedOffsets, SyncError> {
+    ) -> Result<LocalOffsets, SyncError> {
         match self {
             OffsetKind::Committed => committed::here(context, group, Some(requested)).await,
             OffsetKind::Share => share::here(context, group, requested).await,
@@ -72,10 +81,11 @@ impl OffsetKind {
         context: &MirrorContext,
         group: &Str,
     ) -> Result<CommittedOffsets, SyncError> {
-        match self {
-            OffsetKind::Committed => committed::here(context, group, None).await,
-            OffsetKind::Share => share::all_here(context, group).await,
-        }
+        let all = match self {
+            OffsetKind::Committed => committed::here(context, group, None).await?,
+            OffsetKind::Share => share::all_here(context, group).await?,
+        };
+        Ok(all.into_iter().map(|(partition, local)| (partition, local.committed)).collect())
     }
 
     /// A share group loses the offsets of the whole topics.

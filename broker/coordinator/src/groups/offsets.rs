@@ -27,6 +27,8 @@ pub struct OffsetAndMetadata {
     pub expire_timestamp_ms: Option<i64>,
     /// Zero if the offset was written before topics had ids, or if the topic was unknown.
     pub topic_id: Uuid,
+    /// Whether a mirror has committed it.
+    pub is_copied: bool,
 }
 
 impl OffsetAndMetadata {
@@ -38,6 +40,7 @@ impl OffsetAndMetadata {
             commit_timestamp_ms: value.commit_timestamp,
             expire_timestamp_ms: (value.expire_timestamp != -1).then_some(value.expire_timestamp),
             topic_id: value.topic_id,
+            is_copied: value.is_copied,
         }
     }
 }

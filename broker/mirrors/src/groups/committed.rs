@@ -7,7 +7,7 @@ use protocol::messages::OffsetCommitValue;
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::CommittedOffset;
 
-use super::{CommittedOffsets, MirrorContext};
+use super::{CommittedOffsets, LocalOffset, LocalOffsets, MirrorContext};
 use crate::error::SyncError;
 
 /// The group's local offsets for the same partitions, or for all.
@@ -15,18 +15,20 @@ pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
     requested: Option<&CommittedOffsets>,
-) -> Result<CommittedOffsets, SyncError> {
+) -> Result<LocalOffsets, SyncError> {
     let partitions = requested.map(|it| it.keys().cloned().collect());
     let fetch = Fetch { group: group.clone(), member: None, partitions, require_stable: false };
     let pending = context.groups.submit(group, |ticket| GroupOperation::Fetch(fetch, ticket));
     let fetched = response_of(pending).await.flatten();
     let committed = |fetched: FetchedOffset| {
-        let OffsetAndMetadata { offset, leader_epoch, metadata, .. } = fetched.committed.ok()??;
-        Some((fetched.partition, CommittedOffset { offset, leader_epoch, metadata }))
+        let OffsetAndMetadata { offset, leader_epoch, metadata, is_copied, .. } =
+            fetched.committed.ok()??;
+        let committed = CommittedOffset { offset, leader_epoch, metadata };
+        Some((fetched.partition, LocalOffset { committed, is_copied }))
     };
     match fetched {
         Ok(fetched) => Ok(fetched.into_iter().filter_map(committed).collect()),
-        Err(ErrorCode::GroupIdNotFound) => Ok(CommittedOffsets::new()),
+        Err(ErrorCode::GroupIdNotFound) => Ok(LocalOffsets::new()),
         Err(error) => Err(error.into()),
     }
 }
@@ -78,6 +80,7 @@ fn values(
             commit_timestamp: now_ms,
             expire_timestamp: -1,
             topic_id: image.topics.id(&partition.0).unwrap_or_default(),
+            is_copied: image.features.has_weir_formats_4(),
             ..Default::default()
         };
         (partition.clone(), value)

@@ -14,7 +14,7 @@ use protocol::{CollectMap, ErrorCode, Str};
 use settings::write_policy::CopyEnd;
 use wire::client::CommittedOffset;
 
-use super::{CommittedOffsets, OffsetKind, presence};
+use super::{CommittedOffsets, LocalOffset, OffsetKind, presence};
 use crate::copying::Copying;
 use crate::error::SyncError;
 use crate::group_progress::LastSync;
@@ -97,12 +97,12 @@ async fn store(
         wanted.retain(|partition, there| {
             let (source, own) = (offsets[partition].offset, here.get(partition));
             let is_replaced = replaces((there, source), own, seen.get(partition), has_lived_here);
-            let left = (is_replaced || own == Some(there)).then(|| there.clone());
+            let left = (is_replaced || own.is_some_and(|own| own.committed == *there)).then(|| there.clone());
             seen.insert(partition.clone(), LastSync { source, left });
             is_replaced
         });
     }
-    wanted.retain(|partition, there| here.get(partition) != Some(there));
+    wanted.retain(|partition, there| here.get(partition).is_none_or(|own| own.committed != *there));
     if !wanted.is_empty() && !kind.store(context, name, &wanted).await? {
         return Err(ErrorCode::NonEmptyGroup.into());
     }
@@ -113,17 +113,17 @@ async fn store(
 /// Whether the source's offset replaces the local one. `source` is limited to the end of the copy.
 fn replaces(
     (source, source_offset): (&CommittedOffset, i64),
-    here: Option<&CommittedOffset>,
+    here: Option<&LocalOffset>,
     seen: Option<&LastSync>,
     has_lived_here: bool,
 ) -> bool {
-    let Some(here) = here else { return true };
+    let Some(LocalOffset { committed: here, is_copied }) = here else { return true };
     match seen {
         // Only the mirror has committed here, so it also follows a reset at the source.
         Some(LastSync { left: Some(left), .. }) if left == here => true,
         // The group has consumed here. If its offset at the source changes, it has resumed there.
         Some(seen) => source_offset != seen.source && source.offset > here.offset,
-        None => !has_lived_here && source.offset >= here.offset,
+        None => *is_copied || (!has_lived_here && source.offset >= here.offset),
     }
 }
 
@@ -157,7 +157,8 @@ mod tests {
     fn a_group_that_has_read_here_is_not_sent_back_to_its_offset_at_the_source() {
         let takes = |source: i64, here: i64, seen: Option<(i64, Option<i64>)>, has_lived_here| {
             let seen = seen.map(|(source, left)| LastSync { source, left: left.map(at) });
-            replaces((&at(source), source), Some(&at(here)), seen.as_ref(), has_lived_here)
+            let here = LocalOffset { committed: at(here), is_copied: false };
+            replaces((&at(source), source), Some(&here), seen.as_ref(), has_lived_here)
         };
         assert!(replaces((&at(5), 5), None, None, true), "it has no offset here");
         assert!(takes(9, 5, Some((5, Some(5))), false), "it reads at the source");
@@ -170,5 +171,7 @@ mod tests {
         // This broker has not synchronized the group before.
         assert!(!takes(5, 0, None, true) && !takes(5, 9, None, true));
         assert!(takes(9, 5, None, false) && !takes(5, 9, None, false));
+        let copied = LocalOffset { committed: at(9), is_copied: true };
+        assert!(replaces((&at(5), 5), Some(&copied), None, true), "it was reset at the source meanwhile");
     }
 }

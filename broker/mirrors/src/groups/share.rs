@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use coordination::coordinators::response_of;
-use coordinator::{ShareOperation, ShareStateChange, StartOffsets, TopicPartition};
+use coordinator::{Presence, ShareOperation, ShareStateChange, StartOffsets, TopicPartition};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, CommittedOffset};
 
-use super::{CommittedOffsets, MirrorContext};
+use super::{CommittedOffsets, LocalOffset, LocalOffsets, MirrorContext};
 use crate::error::SyncError;
 
 /// A source without share groups has no offsets.
@@ -26,17 +26,21 @@ pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
     requested: &CommittedOffsets,
-) -> Result<CommittedOffsets, SyncError> {
+) -> Result<LocalOffsets, SyncError> {
     context.groups.check_serves_shares().map_err(|_| SyncError::NoShareGroups)?;
     let states = context.groups.share_calls().summaries(group, &ids(context, requested)).await;
-    let mut offsets = CommittedOffsets::new();
+    // The state does not say who wrote it, but no consumer can move a start offset without joining.
+    let is_copied = super::presence(context, group).await? == Presence::None;
+    let mut offsets = LocalOffsets::new();
     for (partition, state) in requested.keys().zip(states) {
-        offsets.extend(started(partition.clone(), state?.start_offset));
+        if let Some((partition, committed)) = started(partition.clone(), state?.start_offset) {
+            offsets.insert(partition, LocalOffset { committed, is_copied });
+        }
     }
     Ok(offsets)
 }
 
-pub(super) async fn all_here(context: &MirrorContext, group: &Str) -> Result<CommittedOffsets, SyncError> {
+pub(super) async fn all_here(context: &MirrorContext, group: &Str) -> Result<LocalOffsets, SyncError> {
     let ids = context
         .groups
         .submit_share(group, |ticket| ShareOperation::Partitions(group.clone(), ticket))?

@@ -11,14 +11,14 @@ use super::{WAIT, is_copied, source_file};
 
 const START_OFFSET: &str = "/groups/0/topics/0/partitions/0/startOffset";
 
-fn set_start_offset(server: &dyn Server, group: &str, offset: i64) {
+pub(super) fn set_start_offset(server: &dyn Server, group: &str, offset: i64) {
     let topic = json!({"topicName": "orders", "partitions": [{"partitionIndex": 0, "startOffset": offset}]});
     let request = json!({"groupId": group, "topics": [topic]});
     send_until(server, ApiKey::AlterShareGroupOffsets, &request, "/responses/0/partitions/0/errorCode", 0);
     await_start_offset(server, group, offset);
 }
 
-fn await_start_offset(server: &dyn Server, group: &str, offset: i64) {
+pub(super) fn await_start_offset(server: &dyn Server, group: &str, offset: i64) {
     let request = json!({"groups": [{"groupId": group, "topics": null}]});
     send_until(server, ApiKey::DescribeShareGroupOffsets, &request, START_OFFSET, offset);
 }

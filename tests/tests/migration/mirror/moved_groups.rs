@@ -1,6 +1,7 @@
 //! Tests groups and producers that move to the target before the cut-over. A group must consume each record once, and
 //! the cut-over must not disrupt clients.
 
+use super::group_types::{await_start_offset, set_start_offset};
 use super::{WAIT, await_round_of_offsets, is_copied, source_file};
 use tests::command::{weir, weir_json, weir_with_input};
 use tests::process::{Node, runtimes};
@@ -114,37 +115,43 @@ fn a_consumer_that_assigns_its_partitions_continues_at_its_source_offset() {
 }
 
 #[test]
-fn a_reset_at_the_source_is_copied_after_a_pause_and_named_after_a_restart() {
+fn a_reset_at_the_source_is_copied_after_a_pause_and_a_restart() {
     let (source, mut node) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (source.bootstrap(), node.bootstrap());
     weir(&there, &["topic", "create", "orders"]).out();
     produce(&there, 0..20);
-    let reset = |offset: &str| {
-        weir(
-            &there,
-            &["group", "reset-offsets", "g", "--topic", "orders", "--to-offset", offset, "--execute"],
-        )
-        .out();
+    let commit = |to: &str, group: &str, offset: i64| {
+        weir(to, &format!("group reset-offsets {group} --topic orders --to-offset {offset} --execute")).out();
+    };
+    let reset = |offset: i64| {
+        commit(&there, "g", offset);
+        set_start_offset(&source, "queue", offset);
+    };
+    let await_offset = |node: &Node, offset: i64| {
+        await_start_offset(node, "queue", offset);
+        WAIT.until(&format!("the group has offset {offset}"), || {
+            weir(&here, &["group", "describe", "g"]).code == 0
+                && weir_json(&here, &["group", "describe", "g"])[0]["current_offset"] == offset
+        });
     };
     let from = source_file(source.dir.path(), &there);
-    reset("20");
+    commit(&there, "moved", 5);
+    reset(20);
     weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
-    weir(&here, &["mirror", "verify", "m", "--from", &from, "--wait"]).out();
-    let has_offset =
-        |offset: i64| weir_json(&here, &["group", "describe", "g"])[0]["current_offset"] == offset;
-    WAIT.until("the group is copied", || {
-        weir(&here, &["group", "describe", "g"]).code == 0 && has_offset(20)
-    });
+    await_offset(&node, 20);
 
     weir(&here, &["mirror", "pause", "m"]).out();
-    reset("9");
+    reset(9);
     weir(&here, &["mirror", "resume", "m"]).out();
-    WAIT.until("the reset is copied", || has_offset(9));
+    await_offset(&node, 9);
 
+    // Like a consumer that uses assign(), this commits without joining the group.
+    commit(&here, "moved", 15);
     node.kill();
-    reset("4");
+    reset(4);
     node.launch();
-    let cutover = weir(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "1"]);
-    let warning = "group g has offset 9 of orders-0 here, but 4 at the source";
+    await_offset(&node, 4);
+    let cutover = weir(&here, &format!("mirror cutover m --from {from} --still 1 --timeout 5"));
+    let warning = "group moved has offset 15 of orders-0 here, but 5 at the source";
     assert!(cutover.code == 0 && cutover.err.contains(warning), "{cutover:?}");
 }
