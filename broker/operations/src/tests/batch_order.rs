@@ -6,16 +6,19 @@ use protocol::ids::ProducerId;
 
 use super::*;
 
-/// Sends a batch whose only value is its sequence.
-async fn send(connection: &Connection, producer: i64, base_sequence: i32) -> ErrorCode {
+/// A batch whose only value is its sequence.
+fn request(producer: i64, base_sequence: i32) -> ProduceRequest {
     let options = BatchOptions {
         producer_id: ProducerId(producer),
         producer_epoch: 0,
         base_sequence,
         ..Default::default()
     };
-    let records = batch_of(&[&base_sequence.to_string()], options).to_bytes();
-    let response = connection.call(9, &produce_request("t", 1, records)).await.expect("answered");
+    produce_request("t", 1, batch_of(&[&base_sequence.to_string()], options).to_bytes())
+}
+
+async fn send(connection: &Connection, producer: i64, base_sequence: i32) -> ErrorCode {
+    let response = connection.call(9, &request(producer, base_sequence)).await.expect("answered");
     code(response.responses[0].partition_responses[0].error_code)
 }
 
@@ -69,5 +72,16 @@ fn a_new_leader_reports_no_gap_that_its_own_rejection_has_caused() {
         // This producer has given up its rejected batch.
         assert_eq!(send(&connection, 8, 2).await, ErrorCode::NotLeaderOrFollower);
         assert_eq!(send(&connection, 8, 2).await, ErrorCode::OutOfOrderSequenceNumber);
+    });
+}
+
+#[test]
+fn a_connection_with_too_many_rejected_batches_is_closed() {
+    with_broker(&[], async |rig: Rig| {
+        let connection = rig.connect().await;
+        for producer in 0..10_000 {
+            assert_eq!(send(&connection, producer, 0).await, ErrorCode::UnknownTopicOrPartition);
+        }
+        assert!(connection.call(9, &request(10_000, 0)).await.is_err());
     });
 }
