@@ -298,6 +298,19 @@ impl Node {
         self.dir.path().join("data")
     }
 
+    /// Copies the data directory, as a snapshot of the disk does. The node must not run.
+    pub fn back_up(&self) {
+        let copied =
+            Command::new("cp").arg("-a").arg(self.data()).arg(self.dir.path().join("backup")).status();
+        assert!(copied.expect("cp runs").success());
+    }
+
+    /// Replaces the data directory with the copy of `back_up`. The node must not run.
+    pub fn restore(&self) {
+        std::fs::remove_dir_all(self.data()).expect("the data directory exists");
+        std::fs::rename(self.dir.path().join("backup"), self.data()).expect("the backup exists");
+    }
+
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }

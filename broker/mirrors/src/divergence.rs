@@ -26,6 +26,8 @@ pub(super) enum Divergence {
     Cut { end: Offset, here: Offset },
     /// The source has the offset, but not the leader epoch of the preceding record.
     Unrelated { here: Offset, last_epoch: i32 },
+    /// The source has another record at a copied offset.
+    Replaced { at: Offset },
     /// The source may have removed tombstones for local keys before they were copied.
     Outdated { here: Offset },
 }
@@ -70,7 +72,8 @@ impl Divergence {
             (Divergence::BeginsLater { start }, _) => Ok(Remedy::RestartAt(start)),
             // Copying again loses no data, so it is allowed with every setting.
             (Divergence::Outdated { .. }, _) => Ok(Remedy::CopyAgainFrom(source_start)),
-            (_, OnDivergence::Fail) | (Divergence::Unrelated { .. }, OnDivergence::Skip) => {
+            (_, OnDivergence::Fail)
+            | (Divergence::Unrelated { .. } | Divergence::Replaced { .. }, OnDivergence::Skip) => {
                 Err(CopyState::Diverged(self.to_message()))
             }
             (Divergence::Overtaken { start, .. }, OnDivergence::Skip) => Ok(Remedy::ResumeAt(start)),
@@ -87,12 +90,12 @@ impl Divergence {
     pub(super) fn remedy_in_pair(self, source_start: Offset) -> Result<Remedy, CopyState> {
         match self {
             Divergence::Overtaken { start, .. } => Ok(Remedy::RestartAt(start)),
-            Divergence::Cut { here, .. } | Divergence::Unrelated { here, .. } => {
-                Err(CopyState::Diverged(format!(
-                    "the primary lacks records that were copied before offset {here}; run `weir mirror rejoin`, which \
+            Divergence::Cut { here, .. }
+            | Divergence::Unrelated { here, .. }
+            | Divergence::Replaced { at: here } => Err(CopyState::Diverged(format!(
+                "the primary lacks records that were copied before offset {here}; run `weir mirror rejoin`, which \
                  saves them"
-                )))
-            }
+            ))),
             _ => self.remedy(OnDivergence::Fail, source_start),
         }
     }
@@ -114,6 +117,10 @@ impl Divergence {
             Divergence::Unrelated { here, last_epoch } => format!(
                 "the source does not know leader epoch {last_epoch} of the copied record before \
                  offset {here}, so it has a different log; set on.divergence=restart to copy that log"
+            ),
+            Divergence::Replaced { at } => format!(
+                "the source has another record at offset {at} than the copy, for example because it was restored \
+                 from a snapshot; set on.divergence=restart to copy its log again"
             ),
             Divergence::Outdated { here } => format!(
                 "the copy lacked offset {here} for longer than delete.retention.ms, and the source has compacted the topic since: it is copied \

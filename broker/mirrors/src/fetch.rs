@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use host::Instant;
 use protocol::batch::batches;
 use protocol::ids::{Offset, PartitionId};
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, CollectMap, ErrorCode, Str, Uuid, bounds};
 use replica::fetch_sessions::INITIAL_EPOCH;
 use replica::replication::replica_fetchers::FollowedPartition;
 use replica::replication::replica_fetchers::session::{FetchSession, FetchState};
-use wire::client::{CallError, ClusterError, Node};
+use wire::client::{CallError, ClusterError, FetchOptions, Node, fetch_request};
 
 use super::rate_limit::response_bytes_max;
+use super::replaced_records::ComparedCopies;
 use super::source::to_message;
 use crate::local_copy::MirrorPosition;
 
@@ -27,6 +28,7 @@ const TOPIC_IDS_FROM: i16 = 13;
 pub(super) struct SourceLink {
     pub(super) node: Node,
     pub(super) session: FetchSession,
+    pub(super) compared: ComparedCopies,
     /// The source name and id of each requested topic, by local topic id. Needed to list forgotten topics.
     names: BTreeMap<Uuid, (Str, Uuid)>,
     /// The largest first batch of a partition in the last full response.
@@ -35,7 +37,13 @@ pub(super) struct SourceLink {
 
 impl SourceLink {
     pub(super) fn new(node: Node) -> SourceLink {
-        SourceLink { node, session: FetchSession::default(), names: BTreeMap::new(), batch_bytes: 0 }
+        SourceLink {
+            node,
+            session: FetchSession::default(),
+            compared: ComparedCopies::new(),
+            names: BTreeMap::new(),
+            batch_bytes: 0,
+        }
     }
 
     fn record_response(&mut self, session_epoch: i32, response: &FetchResponse, max_bytes: i32) {
@@ -125,6 +133,7 @@ pub(super) async fn fetch(
 ) -> Result<Vec<(CopyItem, PartitionData)>, SourceFailure> {
     let max_bytes = response_bytes_max(bytes_per_second_max, line.batch_bytes);
     let connection = line.node.session().await?;
+    line.compared.follow(&connection);
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = items.iter().map(|one| {
         // After a gap, the epoch of the last record does not apply to the fetch offset.
@@ -141,10 +150,8 @@ pub(super) async fn fetch(
     for one in items {
         line.names.insert(one.id().topic_id, (one.followed.partition.topic.clone(), one.source_id));
     }
-    let mut topics: Vec<FetchTopic> = Vec::new();
-    for place in saying.named {
-        let one = &items[place];
-        let (id, wanted) = wanted[place];
+    let partitions = saying.named.into_iter().map(|place| {
+        let (one, (id, wanted)) = (&items[place], wanted[place]);
         let partition = FetchPartition {
             partition: id.partition,
             fetch_offset: wanted.offset,
@@ -152,26 +159,14 @@ pub(super) async fn fetch(
             partition_max_bytes: bounds::MIRROR_PARTITION_FETCH_BYTES_MAX,
             ..Default::default()
         };
-        let topic = &one.followed.partition.topic;
-        match topics.last_mut().filter(|last| last.topic == *topic) {
-            Some(last) => last.partitions.push(partition),
-            None => topics.push(FetchTopic {
-                topic: topic.clone(),
-                topic_id: one.source_id,
-                partitions: vec![partition],
-                ..Default::default()
-            }),
-        }
-    }
+        (&one.followed.partition.topic, one.source_id, partition)
+    });
+    let options = FetchOptions { max_wait: bounds::MIRROR_FETCH_WAIT, max_bytes, ..FetchOptions::default() };
     let request = FetchRequest {
-        max_wait_ms: bounds::MIRROR_FETCH_WAIT.as_millis() as i32,
-        min_bytes: 1,
-        max_bytes,
         session_id: saying.session_id,
         session_epoch,
-        topics,
         forgotten_topics_data: line.name_forgotten(saying.forgotten),
-        ..Default::default()
+        ..fetch_request(partitions, options)
     };
     let response =
         connection.call_within(bounds::MIRROR_FETCH_WAIT + bounds::CLIENT_REQUEST_TIMEOUT, &request).await?;

@@ -32,6 +32,7 @@ use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::missed_tombstones::is_outdated;
 use super::rate_limit::{self, Turn};
+use super::replaced_records::ComparedCopies;
 use super::source::{is_denied, to_message};
 use super::status::CopyState;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
@@ -201,7 +202,8 @@ async fn apply_responses(
     line: &mut SourceLink,
     responses: Vec<(CopyItem, PartitionData)>,
 ) -> Vec<(PartitionId, Offset)> {
-    let work = responses.into_iter().map(|(item, data)| apply_response(copying, fetcher, item, data));
+    let apply = |(item, data)| apply_response(copying, fetcher, &line.compared, item, data);
+    let work = responses.into_iter().map(apply);
     let done = join_all(work).await;
     if done.iter().any(|(_, is_done)| !is_done) {
         line.session.restart();
@@ -296,6 +298,7 @@ type Skip = Option<(PartitionId, Offset)>;
 async fn apply_response(
     copying: &Copying,
     fetcher: &Fetcher,
+    compared: &ComparedCopies,
     item: CopyItem,
     data: PartitionData,
 ) -> (Skip, bool) {
@@ -313,11 +316,7 @@ async fn apply_response(
                 Err(error) => Err(error.into()),
             }
         }
-        ErrorCode::None => match is_outdated(copying, &item, &data).await {
-            Some(true) => copy_again(copying, &item, Offset(data.log_start_offset.max(0))).await,
-            Some(false) => append(copying, &item, data).await.map(|()| None),
-            None => Err(NotCopied::UnknownPause),
-        },
+        ErrorCode::None => continue_copy(copying, compared, &item, data).await,
         ErrorCode::OffsetOutOfRange => out_of_range(copying, &item).await,
         error => Err(NotCopied::Refused(error)),
     };
@@ -362,6 +361,28 @@ async fn apply_response(
         }
     }
     (None, false)
+}
+
+/// Appends the records of a response, if they continue the copy.
+async fn continue_copy(
+    copying: &Copying,
+    compared: &ComparedCopies,
+    item: &CopyItem,
+    data: PartitionData,
+) -> Result<Skip, NotCopied> {
+    let source_start = Offset(data.log_start_offset.max(0));
+    // Idle partitions are left out, because their last batches may have to be downloaded.
+    if data.records.as_ref().is_some_and(|records| !records.is_empty()) {
+        let replaced = compared.check(&copying.source, &item.followed.partition).await;
+        if let Some(at) = replaced.map_err(|error| NotCopied::NoResponse(to_message(&error)))? {
+            return mend(copying, item, Divergence::Replaced { at }, source_start).await;
+        }
+    }
+    match is_outdated(copying, item, &data).await {
+        Some(true) => copy_again(copying, item, source_start).await,
+        Some(false) => append(copying, item, data).await.map(|()| None),
+        None => Err(NotCopied::UnknownPause),
+    }
 }
 
 /// Empties an outdated copy, whose source begins at `start`.

@@ -32,6 +32,7 @@ mod partner;
 mod producer;
 mod rate_limit;
 mod rejoin;
+mod replaced_records;
 mod source;
 mod standby;
 mod status;

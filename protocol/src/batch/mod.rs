@@ -29,6 +29,7 @@ mod zstd_reader;
 
 use bytes::Bytes;
 
+use crate::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
 
 pub use build::{BatchBuilder, BatchOptions};
@@ -149,6 +150,24 @@ impl Batch {
     /// `Compression`, `Decompress`, `Bomb`, `Count`; the iterator itself yields `Record` and `LeftOver`.
     pub fn records(&self, decompressed_bytes_max: usize) -> Result<RecordIter, BatchError> {
         RecordIter::new(self, decompressed_bytes_max)
+    }
+
+    /// The first offset at which both batches have a record, but not the same one. Compaction makes no such difference.
+    /// A damaged batch proves nothing, so it has none either.
+    pub fn first_different_record(&self, other: &Batch) -> Option<Offset> {
+        let records =
+            |batch: &Batch| batch.check_crc().and_then(|()| batch.records(DECOMPRESSED_BATCH_BYTES_MAX)).ok();
+        if self.header == other.header {
+            return None;
+        }
+        let content = |record: Record| (record.timestamp, record.key, record.value);
+        let mut others = records(other)?.map_while(Result::ok).peekable();
+        records(self)?.map_while(Result::ok).find_map(|record| {
+            let offset = record.offset;
+            while others.next_if(|other| other.offset < offset).is_some() {}
+            let other = others.next_if(|other| other.offset == offset)?;
+            (content(record) != content(other)).then_some(offset)
+        })
     }
 }
 

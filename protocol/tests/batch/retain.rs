@@ -54,6 +54,7 @@ proptest! {
             Retained::Some(left) => left,
         };
         prop_assert_eq!(read(&left), expected);
+        prop_assert_eq!(left.first_different_record(&batch).or(batch.first_different_record(&left)), None);
         prop_assert_eq!(left.header.delete_horizon_ms(), has_tombstone.then_some(horizon_ms));
         prop_assert_eq!(left.header.last_offset(), batch.header.last_offset());
         prop_assert_eq!(left.header.last_sequence(), batch.header.last_sequence());
@@ -62,6 +63,23 @@ proptest! {
         let again = PlainRecords::new(&left.header, &left.payload, CAP).unwrap();
         prop_assert_eq!(again.retain(horizon_ms + 1, |_| true).unwrap(), Retained::All);
     }
+}
+
+#[test]
+fn batches_differ_only_at_offsets_that_both_have() {
+    let batch = |base_offset: i64, records: &[(i64, u8)]| {
+        let records =
+            Vec::from_iter(records.iter().map(|(time, value)| (*time, (None, Some(vec![*value]), vec![]))));
+        build(BatchOptions { base_offset: Offset(base_offset), ..BatchOptions::default() }, &records)
+    };
+    let differs = |other: Batch| batch(10, &[(5, 0), (6, 1), (7, 2)]).first_different_record(&other);
+    assert_eq!(differs(batch(11, &[(6, 1), (7, 2), (8, 3)])), None);
+    assert_eq!(differs(batch(13, &[(5, 0)])), None);
+    assert_eq!(differs(batch(9, &[(4, 9), (5, 0), (6, 9)])), Some(Offset(11)));
+    assert_eq!(differs(batch(12, &[(8, 2)])), Some(Offset(12)));
+    let mut damaged = batch(12, &[(8, 2)]);
+    damaged.header.crc ^= 1;
+    assert_eq!(differs(damaged), None);
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Tests the commands that change the roles of a pair, and that only one of its clusters accepts writes.
 
-use std::process::Command;
-
 use serde_json::json;
 use tests::command::{Cli, weir};
 use tests::process::{Node, runtimes};
@@ -32,17 +30,14 @@ impl Site {
     fn back_up(&mut self) {
         let node = &mut self.nodes[0];
         node.stop();
-        let copied =
-            Command::new("cp").arg("-a").arg(node.data()).arg(node.dir.path().join("backup")).status();
-        assert!(copied.unwrap().success());
+        node.back_up();
         Node::launch_all(&mut self.nodes);
     }
 
     fn restore(&mut self) {
         let node = &mut self.nodes[0];
         node.kill();
-        std::fs::remove_dir_all(node.data()).unwrap();
-        std::fs::rename(node.dir.path().join("backup"), node.data()).unwrap();
+        node.restore();
         Node::launch_all(&mut self.nodes);
     }
 

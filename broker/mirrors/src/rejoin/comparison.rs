@@ -12,7 +12,6 @@ use metadata::pair::calls::Failure;
 use metadata::pair::is_saved_topic;
 use metadata::pair::objects::calls::{ObjectCall, reply_in};
 use metadata::pair::taken_over::{self, TakenOver};
-use protocol::batch::batches;
 use protocol::ids::{Offset, PartitionId};
 use protocol::{CollectMap, ErrorCode};
 use replica::partition::Partition;
@@ -22,6 +21,7 @@ use wire::client::{Cluster, ClusterError, EARLIEST, FetchOptions, NamedPartition
 use super::RejoinError;
 use crate::local_copy::MirrorError;
 use crate::log_start::source_retention;
+use crate::replaced_records::first_replaced;
 
 /// The records to save, and the offset at which the log is cut. None if the mirror can continue the log.
 pub(super) async fn compare(
@@ -64,6 +64,9 @@ pub(super) async fn compare(
         };
         return Ok(Some((tail, Offset::ZERO)));
     }
+    if first_replaced(primary, partition, Offset(common)).await?.is_some() {
+        return Ok(Some((tail, Offset::ZERO)));
+    }
     let has_start = tail.offsets.start <= primary_start
         || expires(primary, partition, tail.offsets.start, now_ms).await?;
     if common == tail.offsets.end {
@@ -87,10 +90,7 @@ async fn expires(
     now_ms: i64,
 ) -> Result<bool, RejoinError> {
     let Ok(retention) = source_retention(primary, &partition.topic).await else { return Ok(false) };
-    let options = FetchOptions { max_bytes: 1, max_wait: Duration::ZERO, ..FetchOptions::default() };
-    let fetched =
-        primary.fetch_existing(&partition.topic, partition.id.partition, start - 1, options).await?;
-    let Some(Ok(last)) = batches(fetched.records.to_bytes().unwrap_or_default()).next() else {
+    let Some(last) = primary.batch_at(&partition.topic, partition.id.partition, start - 1).await? else {
         return Ok(false);
     };
     let age_ms = now_ms.saturating_sub(last.header.max_timestamp);

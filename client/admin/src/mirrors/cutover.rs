@@ -24,11 +24,11 @@ use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::NamedPartition;
 
 use super::comparison::{self, Scope, Sides};
-use super::groups;
 use super::transactions::{self, Producers};
 use super::{
     Ends, all_known, fence, known, loss, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
+use super::{groups, last_records};
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
 use crate::permissions::{self, Operation};
@@ -191,14 +191,24 @@ impl<'a> Cutover<'a> {
         let scope = Scope { topics: &self.topics, has_contents: true, groups: None };
         let found = comparison::of_copies(self.client, source, scope, Some(mirror)).await?;
         let failures = found.failures(Sides::MIRROR);
-        if !failures.is_empty() && !self.options.accepts_differences {
-            let error = AdminError::new(
-                ErrorKind::Conflict,
-                format!("nothing was cut over: {}", failures.join("; ")),
-            );
-            return Err(error.with_advice(&format!("; {}", comparison::remedy(&found, Some(mirror)))));
+        let remedy = comparison::remedy(&found, Some(mirror));
+        let diverged = last_records::differences(self.client, source, &self.partitions).await?;
+        if diverged.is_none() {
+            self.notes.push("no records were compared, because the user may not read the topics".to_owned());
         }
-        self.notes.extend(failures.into_iter().chain(found.notes(Sides::MIRROR)));
+        self.report(diverged.unwrap_or_default(), last_records::REMEDY)?;
+        self.report(failures, remedy)?;
+        self.notes.extend(found.notes(Sides::MIRROR));
+        Ok(())
+    }
+
+    /// Risks become notes if the user has accepted them.
+    fn report(&mut self, risks: Vec<String>, remedy: &str) -> Result<(), AdminError> {
+        if !risks.is_empty() && !self.options.accepts_differences {
+            let why = format!("nothing was cut over: {}", risks.join("; "));
+            return Err(AdminError::new(ErrorKind::Conflict, why).with_advice(&format!("; {remedy}")));
+        }
+        self.notes.extend(risks);
         Ok(())
     }
 
@@ -296,7 +306,9 @@ impl<'a> Cutover<'a> {
         let is_fenced = self.options.deny_writes && !mirror.forwards_produce;
         let mut producers = self.settle(source, is_fenced, &mut notes).await?;
         if !self.options.without_groups {
-            notes.extend(groups::await_copied(self.client, source, mirror, &self.topics).await?);
+            notes.extend(
+                groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline).await?,
+            );
         }
         let begun = clock.now();
         if self.options.deny_writes && mirror.forwards_produce {
@@ -317,7 +329,7 @@ impl<'a> Cutover<'a> {
                 .zip(before)
                 .is_some_and(|(now, before)| !now.written_since(&before).is_empty());
             if has_changed && !self.options.without_groups {
-                groups::await_copied(self.client, source, mirror, &self.topics).await?;
+                groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline).await?;
             }
         }
         self.producers = producers;

@@ -9,7 +9,7 @@ use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::client::Client;
 use crate::groups::{self, Listed};
-use crate::wait_limit::{WaitLimit, retried};
+use crate::wait_limit::{Deadline, retried};
 use crate::{AdminError, ErrorKind};
 
 /// Group offsets are copied every few seconds, so a longer wait does not help.
@@ -24,11 +24,12 @@ pub(super) async fn await_copied(
     source: &Client,
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
+    deadline: &Deadline,
 ) -> Result<Vec<String>, AdminError> {
     let mut open = all_groups(source).await?;
     open.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
-    let deadline = WaitLimit { timeout: Some(GROUPS_WITHIN) }.deadline(clock.now());
+    let deadline = deadline.at_most(GROUPS_WITHIN, clock.now());
     let mut notes = groups::settings::missing_here(client, source, &open).await;
     notes.extend(note_deleted(client, &open, mirror, topics).await?);
     loop {

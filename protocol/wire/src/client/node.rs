@@ -381,7 +381,8 @@ fn read_api_versions(version: i16, body: Bytes) -> Result<(ApiVersionsResponse, 
 }
 
 impl Session {
-    fn is_usable(&self) -> bool {
+    /// False once the connection has ended or its SASL session has expired.
+    pub fn is_usable(&self) -> bool {
         !self.connection.is_closed() && self.ends.is_none_or(|ends| self.connector.host.clock().now() < ends)
     }
 

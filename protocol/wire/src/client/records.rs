@@ -1,7 +1,8 @@
-//! Produces to and fetches from one partition at a time, for tools and tests. Batches are opaque.
+//! Produces to and fetches from one partition at a time, for tools and tests.
 
 use std::time::Duration;
 
+use protocol::batch::Batch;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -209,6 +210,21 @@ impl Cluster {
             }
             options = FetchOptions { max_wait: FetchOptions::default().max_wait, min_bytes: 1, ..options };
             clock.sleep(DOWNLOAD_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The batch that contains `offset`, or the next one. None if the log does not have that offset.
+    pub async fn batch_at(
+        &self,
+        topic: &Str,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<Batch>, ClusterError> {
+        let options = FetchOptions { max_bytes: 1, max_wait: Duration::ZERO, ..FetchOptions::default() };
+        match self.fetch_existing(topic, partition, offset, options).await {
+            Ok(fetched) => Ok(fetched.records.to_bytes().and_then(|bytes| Batch::read(&bytes).ok())),
+            Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

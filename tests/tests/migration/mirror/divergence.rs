@@ -3,7 +3,7 @@
 
 use super::{WAIT, copies, source_file};
 use tests::command::{Cli, weir, weir_json, weir_with_input};
-use tests::process::{CLUSTER_ID, Node, runtimes};
+use tests::process::{CLUSTER_ID, Node, runtimes, signal};
 use tests::wait::ensure;
 
 fn produce(bootstrap: &str, topic: &str, lines: usize) {
@@ -71,6 +71,41 @@ fn divergence_is_reported_and_other_topics_continue() {
     await_end(&here, "anew", 7);
     let verified = weir(&here, &["mirror", "verify", "m", "--from", &from]);
     assert_eq!(verified.code, 0, "{}\n{}", verified.out, verified.err);
+}
+
+#[test]
+fn a_source_from_a_disk_snapshot_stops_the_mirror_and_the_cut_over() {
+    let (mut source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    let topics = ["shorter", "as-long", "longer"];
+    topics.iter().for_each(|topic| produce(&there.0, topic, 10));
+    source.stop();
+    source.back_up();
+    source.launch();
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics .*")).out();
+    topics.iter().for_each(|topic| produce(&there.0, topic, 10));
+    topics.iter().for_each(|topic| await_end(&here.0, topic, 20));
+
+    // The mirror must not see that the logs were shorter for a while. They get the same leader epoch again.
+    source.stop();
+    signal(copy.pid(), "-STOP");
+    source.restore();
+    source.launch();
+    topics.iter().zip([5, 10, 15]).for_each(|(topic, lines)| produce(&there.0, topic, lines));
+    signal(copy.pid(), "-CONT");
+    await_state(&here.0, "longer", "diverged", "the source has another record at offset 1");
+    let refused = here.run(&format!("mirror cutover m --from {from}"));
+    let is_named = |topic| refused.err.contains(&format!("{topic}-0 at offset 1"));
+    assert!(refused.code != 0 && topics.iter().all(is_named), "{refused:?}");
+
+    here.run(&format!("mirror cutover m --from {from} --topic shorter --still 1 --accept-differences")).out();
+    here.run("topic delete as-long").out();
+    here.run("config set mirror m on.divergence=restart").out();
+    await_end(&here.0, "as-long", 20);
+    await_end(&here.0, "longer", 25);
+    here.run(&format!("mirror verify m --from {from} --topic as-long --topic longer")).out();
+    here.run(&format!("mirror cutover m --from {from} --still 1")).out();
 }
 
 #[test]

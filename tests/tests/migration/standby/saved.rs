@@ -145,8 +145,7 @@ fn a_standby_on_an_old_disk_loses_a_key_whose_tombstone_the_primary_has_removed(
     east.run("produce table --key gone -v x");
     west.await_text(list, "gone=1", true);
     west.node.stop();
-    let (data, backup) = (west.node.data(), west.node.dir.path().join("backup"));
-    assert!(std::process::Command::new("cp").arg("-a").args([&data, &backup]).status().unwrap().success());
+    west.node.back_up();
     let saved = std::time::Instant::now();
     west.node.launch();
 
@@ -156,8 +155,7 @@ fn a_standby_on_an_old_disk_loses_a_key_whose_tombstone_the_primary_has_removed(
         saved.elapsed().as_secs() >= 3 && !east.run(list).contains("gone")
     });
     west.node.stop();
-    std::fs::remove_dir_all(&data).unwrap();
-    std::fs::rename(&backup, &data).unwrap();
+    west.node.restore();
     west.node.launch();
     west.await_text(list, "filler=1", true);
     assert!(!west.run(list).contains("gone"));
