@@ -79,9 +79,9 @@ fn a_new_leader_reports_no_gap_that_its_own_rejection_has_caused() {
 fn a_connection_with_too_many_rejected_batches_is_closed() {
     with_broker(&[], async |rig: Rig| {
         let connection = rig.connect().await;
-        for producer in 0..10_000 {
+        for producer in 0..=10_000 {
             assert_eq!(send(&connection, producer, 0).await, ErrorCode::UnknownTopicOrPartition);
         }
-        assert!(connection.call(9, &request(10_000, 0)).await.is_err());
+        assert!(connection.call(9, &request(0, 0)).await.is_err());
     });
 }
