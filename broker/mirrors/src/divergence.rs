@@ -111,7 +111,7 @@ impl Divergence {
             ),
             Divergence::Cut { end, here } => format!(
                 "the source has lost offsets {end} to {}, which were already copied (an unclean \
-                 election); {CURE}",
+                 election or a restore); {CURE}",
                 here.0 - 1
             ),
             Divergence::Unrelated { here, last_epoch } => format!(

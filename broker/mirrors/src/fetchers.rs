@@ -23,7 +23,7 @@ use replica::partition::Partition;
 use replica::replication::isr_changes::raise_leader_epoch;
 use replica::replication::replica_fetchers::Fetcher;
 use tracing::Instrument;
-use wire::client::{Node, Target, TopicView, View};
+use wire::client::{ClusterError, Node, Target, TopicView, View};
 
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
@@ -32,7 +32,7 @@ use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::missed_tombstones::is_outdated;
 use super::rate_limit::{self, Turn};
-use super::replaced_records::ComparedCopies;
+use super::replaced_records::{ComparedCopies, first_replaced};
 use super::source::{is_denied, to_message};
 use super::status::CopyState;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
@@ -372,11 +372,10 @@ async fn continue_copy(
 ) -> Result<Skip, NotCopied> {
     let source_start = Offset(data.log_start_offset.max(0));
     // Idle partitions are left out, because their last batches may have to be downloaded.
-    if data.records.as_ref().is_some_and(|records| !records.is_empty()) {
-        let replaced = compared.check(&copying.source, &item.followed.partition).await;
-        if let Some(at) = replaced.map_err(|error| NotCopied::NoResponse(to_message(&error)))? {
-            return mend(copying, item, Divergence::Replaced { at }, source_start).await;
-        }
+    if data.records.as_ref().is_some_and(|records| !records.is_empty())
+        && let Some(at) = compared.check(&copying.source, &item.followed.partition).await?
+    {
+        return mend(copying, item, Divergence::Replaced { at }, source_start).await;
     }
     match is_outdated(copying, item, &data).await {
         Some(true) => copy_again(copying, item, source_start).await,
@@ -409,8 +408,10 @@ async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result
 enum NotCopied {
     #[error("the source returned {0}")]
     Refused(ErrorCode),
-    #[error("{0}")]
-    NoResponse(String),
+    #[error("{}", to_message(.0))]
+    NoResponse(#[from] ClusterError),
+    #[error("the source returned no offsets")]
+    NoOffsets,
     #[error(transparent)]
     Local(#[from] MirrorError),
     /// With the time until the next attempt.
@@ -463,9 +464,7 @@ async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<Skip, NotCop
     let named = || [(partition.topic.clone(), partition.id.partition)];
     let offset = async |timestamp: i64| {
         let found = copying.source.offsets_for(named(), timestamp).await.into_values().next();
-        let found =
-            found.ok_or_else(|| NotCopied::NoResponse("the source returned no offsets".to_owned()))?;
-        found.map(Offset).map_err(|error| NotCopied::NoResponse(to_message(&error)))
+        Ok::<_, NotCopied>(Offset(found.ok_or(NotCopied::NoOffsets)??))
     };
     let start = offset(EARLIEST).await?;
     let end = offset(LATEST).await?;
@@ -481,11 +480,17 @@ async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<Skip, NotCop
 async fn mend(
     copying: &Copying,
     item: &CopyItem,
-    divergence: Divergence,
+    mut divergence: Divergence,
     source_start: Offset,
 ) -> Result<Skip, NotCopied> {
     let partition = &item.followed.partition;
     let epoch = item.followed.leader_epoch;
+    // A truncation helps only if the records before it are those of the source.
+    if let Divergence::Cut { end, .. } = divergence
+        && let Some(at) = Box::pin(first_replaced(&copying.source, partition, end)).await?
+    {
+        divergence = Divergence::Replaced { at };
+    }
     let remedy = match copying.standby {
         Some(_) => divergence.remedy_in_pair(source_start),
         None => divergence.remedy(copying.mirror.on_divergence, source_start),

@@ -6,7 +6,7 @@ pub mod drill;
 pub mod fence;
 pub mod groups;
 pub mod incomplete;
-mod last_records;
+pub mod last_records;
 pub mod loss;
 pub mod lost_markers;
 pub mod pair;

@@ -131,6 +131,7 @@ impl LockedCopy<'_> {
             "the lock of the log holds the leader epoch"
         );
         if self.log.log_end_offset() < end_before {
+            state.replication.epoch_start = state.replication.epoch_start.min(self.log.log_end_offset());
             state.tiers.was_truncated(self.log.log_end_offset());
             self.partition.request_tiering();
         }
@@ -144,7 +145,6 @@ impl LockedCopy<'_> {
         let membership = &state.membership;
         let others = membership.replicas.iter().copied().filter(|id| *id != membership.node_id);
         state.replication.followers.begin(others, &membership.isr, state.context.clock.now());
-        state.replication.epoch_start = state.replication.epoch_start.min(self.log.log_end_offset());
         state.copy.awaited = Some(Awaited::InSync);
     }
 

@@ -149,7 +149,9 @@ impl Partition {
             let segment = manifest.segment_of(offset.max(start).0)?;
             return Some(segment.appended_ms.0.min(segment.youngest_ms));
         }
-        let header = read_header(fs, &mut log, offset).filter(|header| header.base_offset <= offset);
+        // The batch that ends a gap of a copy has no timestamp.
+        let is_dated = |header: &BatchHeader| header.base_offset <= offset && header.max_timestamp >= 0;
+        let header = read_header(fs, &mut log, offset).filter(is_dated);
         let header = header.or_else(|| read_header(fs, &mut log, start))?;
         Some(log.append_time(header.base_offset).of(header.max_timestamp).min(header.max_timestamp))
     }

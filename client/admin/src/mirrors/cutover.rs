@@ -95,7 +95,8 @@ pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Re
     let mut cutover = Cutover::new(client, &options, wait_limit.deadline(clock.now())).await?;
     let is_decided = !client.is_dry_run && cutover.is_decided().await?;
     if !is_decided {
-        Box::pin(cutover.compare()).await?;
+        let compared = Box::pin(cutover.compare()).await;
+        compared.map_err(|error| error.context(|why| format!("nothing was cut over: {why}")))?;
     }
     if client.is_dry_run {
         return cutover.preview().await;
@@ -186,29 +187,25 @@ impl<'a> Cutover<'a> {
     /// Fails if clients would lose something by the move. The cut-over waits for the groups later.
     async fn compare(&mut self) -> Result<(), AdminError> {
         let Some((source, mirror)) = &self.source else { return Ok(()) };
-        let checked = self.check_topics(source).await;
-        checked.map_err(|error| error.context(|why| format!("nothing was cut over: {why}")))?;
+        self.check_topics(source).await?;
+        match last_records::differences(self.client, source, &self.partitions).await {
+            Ok(None) => {}
+            Ok(Some((topic, why))) => return Err(cannot_catch_up(&topic, why)),
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                self.notes
+                    .push("no records were compared, because the user may not read the topics".to_owned());
+            }
+            Err(error) => return Err(error),
+        }
         let scope = Scope { topics: &self.topics, has_contents: true, groups: None };
         let found = comparison::of_copies(self.client, source, scope, Some(mirror)).await?;
-        let failures = found.failures(Sides::MIRROR);
-        let remedy = comparison::remedy(&found, Some(mirror));
-        let diverged = last_records::differences(self.client, source, &self.partitions).await?;
-        if diverged.is_none() {
-            self.notes.push("no records were compared, because the user may not read the topics".to_owned());
-        }
-        self.report(diverged.unwrap_or_default(), last_records::REMEDY)?;
-        self.report(failures, remedy)?;
-        self.notes.extend(found.notes(Sides::MIRROR));
-        Ok(())
-    }
-
-    /// Risks become notes if the user has accepted them.
-    fn report(&mut self, risks: Vec<String>, remedy: &str) -> Result<(), AdminError> {
+        let risks = found.failures(Sides::MIRROR);
         if !risks.is_empty() && !self.options.accepts_differences {
-            let why = format!("nothing was cut over: {}", risks.join("; "));
-            return Err(AdminError::new(ErrorKind::Conflict, why).with_advice(&format!("; {remedy}")));
+            let advice = format!("; {}", comparison::remedy(&found, Some(mirror)));
+            return Err(AdminError::new(ErrorKind::Conflict, risks.join("; ")).with_advice(&advice));
         }
         self.notes.extend(risks);
+        self.notes.extend(found.notes(Sides::MIRROR));
         Ok(())
     }
 
@@ -216,13 +213,12 @@ impl<'a> Cutover<'a> {
     async fn check_topics(&self, source: &Client) -> Result<(), AdminError> {
         let recreated = source::recreated(self.client, &source.metadata(None).await?.topics).await?;
         let unknown = source::remove_unknown(source, &mut self.partitions.clone()).await?;
-        let (topic, why) = match (recreated.intersection(&self.topics).next(), unknown.first()) {
+        let (topic, why) = match (recreated.intersection(&self.topics).next(), unknown.first_key_value()) {
             (Some(topic), _) => (topic, format!("topic {topic} was deleted and created again at the source")),
-            (None, Some(topic)) => (topic, format!("topic {topic}: {}", source::UNKNOWN)),
+            (None, Some((topic, why))) => (topic, format!("topic {topic}: {why}")),
             (None, None) => return Ok(()),
         };
-        let advice = format!("; delete the copy, or keep it with --source-is-lost --topic {topic}");
-        Err(AdminError::new(ErrorKind::Conflict, why).about(format!("topic {topic}")).with_advice(&advice))
+        Err(cannot_catch_up(topic, why))
     }
 
     /// The result of a dry run, which waits for nothing.
@@ -232,6 +228,12 @@ impl<'a> Cutover<'a> {
         }
         let ends = offsets(self.client, &self.partitions).await?;
         if let Some((source, _)) = &self.source {
+            let copies = known(self.client).await?.copies;
+            let mut own = self.partitions.iter().filter_map(|key| copies.get_key_value(key));
+            if let Some(((topic, index), copy)) = own.find(|(_, copy)| *copy.state == *"diverged") {
+                let why = format!("{topic}-{index} is not copied any more: {}", copy.obstacle);
+                return Err(cannot_catch_up(topic, why));
+            }
             let there = offsets(source, &self.partitions).await?;
             let left = there.iter().map(|(key, end)| (end - ends[key]).max(0)).fold(0, i64::saturating_add);
             self.notes.push(format!("the source has {left} record(s) that are not copied yet"));
@@ -435,6 +437,12 @@ impl<'a> Cutover<'a> {
         }
         set_topics(self.client, &self.topics, &[(TOPIC_END, None)]).await
     }
+}
+
+/// The error for a copy that cannot continue the log of its source.
+fn cannot_catch_up(topic: &Str, why: String) -> AdminError {
+    let advice = format!("; delete the copy, or keep it with --source-is-lost --topic {topic}");
+    AdminError::new(ErrorKind::Conflict, why).about(format!("topic {topic}")).with_advice(&advice)
 }
 
 /// An error message for topics that have more records at the source than in this cluster.

@@ -185,20 +185,21 @@ async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, AdminE
     })
 }
 
-/// Why the source does not list a topic.
-pub const UNKNOWN: &str = "the source has deleted it, or this user may not describe it";
-
-/// Removes the partitions that the source does not list, and returns their topics.
+/// Removes the partitions that the source does not list. Returns their topics, each with the reason.
 pub async fn remove_unknown(
     source: &Client,
     partitions: &mut Vec<NamedPartition>,
-) -> Result<BTreeSet<Str>, AdminError> {
+) -> Result<BTreeMap<Str, String>, AdminError> {
     let topics = source.metadata(None).await?.topics;
     let counts: BTreeMap<Str, usize> =
         topics.into_iter().filter_map(|it| Some((it.name?, it.partitions.len()))).collect();
     let is_unknown =
         |(topic, index): &mut NamedPartition| counts.get(topic).is_none_or(|count| *index as usize >= *count);
-    Ok(partitions.extract_if(.., is_unknown).map(|(topic, _)| topic).collect())
+    let why = |topic: &Str| match counts.get(topic) {
+        None | Some(0) => "the source has deleted it, or this user may not describe it".to_owned(),
+        Some(count) => format!("it has only {count} partition(s) at the source"),
+    };
+    Ok(partitions.extract_if(.., is_unknown).map(|(topic, _)| (topic.clone(), why(&topic))).collect())
 }
 
 /// The topics of the source, `there`, that were deleted and created again since this cluster began to copy them.

@@ -39,6 +39,31 @@ fn a_topic_that_inherits_compaction_from_the_brokers_is_verified_by_key() {
     delete_a_key_during_a_pause("log.cleanup.policy=compact", &[]);
 }
 
+#[test]
+fn a_source_that_was_compacted_in_the_past_is_verified_by_key() {
+    if !runtimes::have("kcat") {
+        return;
+    }
+    let (source, node) = (Node::start(&["log.cleaner.backoff.ms=100"]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), node.bootstrap());
+    weir(&there, "topic create table -p 1 -c segment.ms=1 -c min.cleanable.dirty.ratio=0.01").out();
+    write(&there, "first:1\nkey:old\n");
+    write(&there, "key:old\n");
+    let from = source_file(source.dir.path(), &there);
+    weir(&here, &format!("mirror create m --from {from} --topics table --set sync.topic.configs=false"))
+        .out();
+    let verify = format!("mirror verify m --from {from} --wait");
+    weir(&here, &verify).out();
+    weir(&there, "config set topic table cleanup.policy=compact").out();
+    WAIT.until("the source has removed the old values", || {
+        write(&there, "key:new\n");
+        !weir(&there, "consume table --from earliest --exit-at-end").out().contains("old")
+    });
+    weir(&there, "config set topic table cleanup.policy=delete").out();
+    weir(&here, &verify).out();
+    assert!(weir(&here, "consume table --from earliest --exit-at-end").out().contains("old"));
+}
+
 fn delete_a_key_during_a_pause(default_policy: &str, own_policy: &[&str]) {
     if !runtimes::have("kcat") {
         return;

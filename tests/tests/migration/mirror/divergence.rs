@@ -62,6 +62,9 @@ fn divergence_is_reported_and_other_topics_continue() {
     await_state(&here, "anew", "diverged", "deleted and recreated");
     await_state(&here, "cut", "diverged", "0 to 99");
     assert_eq!(weir_json(&here, &["mirror", "list"])[0]["state"], "diverged");
+    let preview = format!("mirror cutover m --from {from} --topic overtaken --accept-differences --dry-run");
+    let refused = weir(&here, &preview);
+    assert!(refused.code != 0 && refused.err.contains("overtaken-0 is not copied any more"), "{refused:?}");
 
     weir(&here, &["config", "set", "mirror", "m", "on.divergence=skip"]).out();
     await_end(&here, "overtaken", 200);
@@ -86,6 +89,8 @@ fn a_source_from_a_disk_snapshot_stops_the_mirror_and_the_cut_over() {
     here.run(&format!("mirror create m --from {from} --topics .*")).out();
     topics.iter().for_each(|topic| produce(&there.0, topic, 10));
     topics.iter().for_each(|topic| await_end(&here.0, topic, 20));
+    let resume = format!("mirror verify m --from {from} --resume {}/verified", copy.dir.path().display());
+    here.run(&resume).out();
 
     // The mirror must not see that the logs were shorter for a while. They get the same leader epoch again.
     source.stop();
@@ -95,11 +100,21 @@ fn a_source_from_a_disk_snapshot_stops_the_mirror_and_the_cut_over() {
     topics.iter().zip([5, 10, 15]).for_each(|(topic, lines)| produce(&there.0, topic, lines));
     signal(copy.pid(), "-CONT");
     await_state(&here.0, "longer", "diverged", "the source has another record at offset 1");
-    let refused = here.run(&format!("mirror cutover m --from {from}"));
-    let is_named = |topic| refused.err.contains(&format!("{topic}-0 at offset 1"));
-    assert!(refused.code != 0 && topics.iter().all(is_named), "{refused:?}");
+    for options in ["", "--accept-differences", "--accept-differences --dry-run"] {
+        let refused = here.run(format!("mirror cutover m --from {from} {options}").trim_end());
+        let is_named = |topic| refused.err.contains(&format!("{topic}-0 at offset 1"));
+        assert!(refused.code != 0 && topics.iter().all(is_named), "{refused:?}");
+        assert!(refused.err.contains("keep it with --source-is-lost --topic"), "{refused:?}");
+    }
+    let verified = here.run(&resume);
+    let differs = |topic| verified.err.contains(&format!("{topic}-0 differs from the source at offset 10"));
+    assert!(verified.code != 0 && topics.iter().all(differs), "{verified:?}");
 
-    here.run(&format!("mirror cutover m --from {from} --topic shorter --still 1 --accept-differences")).out();
+    // A truncation cannot help, so it does not happen.
+    here.run("config set mirror m on.divergence=skip").out();
+    await_state(&here.0, "shorter", "diverged", "the source has another record at offset 1");
+    here.run("mirror cutover m --source-is-lost --topic shorter").out();
+    assert_eq!(here.run("consume shorter --from earliest --exit-at-end").out().lines().count(), 20);
     here.run("topic delete as-long").out();
     here.run("config set mirror m on.divergence=restart").out();
     await_end(&here.0, "as-long", 20);
@@ -113,9 +128,24 @@ fn a_copy_that_skips_reaches_the_end_of_an_empty_source_and_can_be_cut_over() {
     let (mut source, mut copy) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
     produce(&there.0, "quiet", 10);
+    produce(&there.0, "purged", 10);
     let from = source_file(source.dir.path(), &there.0);
-    here.run(&format!("mirror create m --from {from} --topics quiet --set on.divergence=skip")).out();
+    let settings = "--set on.divergence=skip --set sync.topic.configs=false";
+    here.run(&format!("mirror create m --from {from} --topics .* {settings}")).out();
     await_end(&here.0, "quiet", 10);
+    await_end(&here.0, "purged", 10);
+    // This retention explains the deletions below, so the copy keeps its records.
+    there.run("config set topic quiet retention.bytes=0").out();
+
+    here.run("mirror pause m").out();
+    produce(&there.0, "purged", 10);
+    there.run("topic delete-records purged --before 20").out();
+    here.run("mirror resume m").out();
+    await_end(&here.0, "purged", 20);
+    WAIT.until("the copy follows the deletion", || {
+        here.run("consume purged --from earliest --exit-at-end").out().is_empty()
+    });
+
     for (first, end) in [(10, 100), (101, 200)] {
         here.run("mirror pause m").out();
         // The skipped records have another leader epoch than the last copied one.
@@ -138,6 +168,50 @@ fn a_copy_that_skips_reaches_the_end_of_an_empty_source_and_can_be_cut_over() {
     assert_eq!(offsets, "0,1,2,3,4,5,6,7,8,9,100,200,");
     let read = ["-b", &here.0, "-C", "-t", "quiet", "-e", "-q", "-f", "%o,"];
     assert_eq!(runtimes::kcat(&read, b""), offsets);
+}
+
+#[test]
+fn a_truncated_copy_reports_its_end_before_it_gets_new_records() {
+    let (mut source, mut copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    produce(&there.0, "cut", 10);
+    source.stop();
+    source.back_up();
+    source.launch();
+    produce(&there.0, "cut", 10);
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics cut --set on.divergence=skip")).out();
+    await_end(&here.0, "cut", 20);
+    // The leader epoch of the copy begins at offset 20.
+    copy.stop();
+    source.stop();
+    source.restore();
+    source.launch();
+    copy.launch();
+    await_end(&here.0, "cut", 10);
+    assert_eq!(here.run("consume cut --from earliest --exit-at-end").out().lines().count(), 10);
+    here.run(&format!("mirror cutover m --from {from} --still 1")).out();
+}
+
+#[test]
+fn a_copy_with_more_partitions_than_its_source_is_named() {
+    let (mut source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    produce(&there.0, "grown", 1);
+    source.stop();
+    source.back_up();
+    source.launch();
+    there.run("topic alter grown --partitions 2").out();
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics grown")).out();
+    here.run(&format!("mirror verify m --from {from} --wait")).out();
+    source.stop();
+    source.restore();
+    source.launch();
+    for command in ["verify", "cutover"] {
+        let failed = here.run(&format!("mirror {command} m --from {from}"));
+        assert!(failed.code != 0 && failed.err.contains("only 1 partition(s) at the source"), "{failed:?}");
+    }
 }
 
 #[test]

@@ -55,9 +55,9 @@ pub(super) async fn run(
     };
     let mut output = Output::new(&COLUMNS).only_in_json(1);
     let mut partitions = known.partitions(&args.name, &args.topics)?;
-    for topic in source::remove_unknown(&source, &mut partitions).await? {
+    for (topic, why) in source::remove_unknown(&source, &mut partitions).await? {
         let remedy = (!args.accept_differences).then_some("delete the copy, or add --accept-differences");
-        report_risk(&mut output, format!("topic {topic} is not compared: {}", source::UNKNOWN), remedy);
+        report_risk(&mut output, format!("topic {topic} is not compared: {why}"), remedy);
     }
     let ends = wait_for_copies(client, &source.cluster, &partitions, args.wait.then_some(deadline)).await?;
     let mut file = match &args.resume {

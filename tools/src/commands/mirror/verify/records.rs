@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ::client::consumer::Aborted;
 use admin::client::to_message;
+use admin::mirrors::last_records::replaced_before;
 use admin::offsets::{EARLIEST, LATEST};
 use futures_util::future::try_join;
 use protocol::batch::{Batch, BatchHeader, batches};
@@ -53,7 +54,7 @@ struct Seen {
     outcome: Outcome,
 }
 
-/// Whether the records of a batch count as values of their keys. Only meaningful for compacted topics.
+/// Whether the records of a batch count as values of their keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// Committed, or not transactional.
@@ -70,7 +71,6 @@ struct Side<'a> {
     key: &'a NamedPartition,
     next: i64,
     to: i64,
-    is_compacted: bool,
     read: VecDeque<Seen>,
 }
 
@@ -88,10 +88,9 @@ impl Side<'_> {
     async fn first(&mut self) -> Result<Option<Seen>, String> {
         while self.read.is_empty() && self.next < self.to {
             // Only a read_committed fetch lists aborted transactions, but it ends at the last stable offset.
-            let mut is_stable = self.is_compacted;
-            let mut fetched = self.fetch(is_stable).await?;
-            if is_stable && fetched.records.is_empty() {
-                is_stable = false;
+            let mut fetched = self.fetch(true).await?;
+            let is_stable = !fetched.records.is_empty();
+            if !is_stable {
                 fetched = self.fetch(false).await?;
             }
             let mut aborted = Aborted(fetched.aborted);
@@ -162,11 +161,13 @@ async fn compare_from(
 ) -> Result<Compared, String> {
     let source_end = offset(source, key, LATEST).await?;
     let to = source_end.min(offset(copy, key, LATEST).await?);
-    // A copy that has become shorter is compared from the beginning.
-    let before = if before.next > to { Verified::default() } else { before };
+    // A log that was truncated or restored since is compared from the beginning.
+    let has_changed = before.next > to
+        || replaced_before(source, copy, key, before.next).await.map_err(to_message)?.is_some();
+    let before = if has_changed { Verified::default() } else { before };
     let from = source_start.max(copy_start).max(before.next);
     let only_in_copy = Some(copy_start..source_start.min(to)).filter(|offsets| !offsets.is_empty());
-    let side = |cluster, from, to| Side { cluster, key, next: from, to, is_compacted, read: VecDeque::new() };
+    let side = |cluster, from, to| Side { cluster, key, next: from, to, read: VecDeque::new() };
     let (mut original, copied) = (side(source, from, to), side(copy, from, to));
     let (copied_to, to) = (to, to.max(from));
     let mut found = Compared {
@@ -187,15 +188,16 @@ async fn compare_from(
         ));
         return Ok(found);
     }
-    compare_batches(original, copied, found).await
+    compare_batches(original, copied, is_compacted, found).await
 }
 
 async fn compare_batches(
     mut original: Side<'_>,
     mut copied: Side<'_>,
+    is_compacted: bool,
     mut found: Compared,
 ) -> Result<Compared, String> {
-    let (mut keys, is_compacted) = (Keys::default(), original.is_compacted);
+    let mut keys = Keys::default();
     loop {
         let both = try_join(original.first(), copied.first()).await?;
         let (at_source, here) = (at(both.0.as_ref()), at(both.1.as_ref()));
@@ -205,8 +207,9 @@ async fn compare_batches(
                 found.take(&one.batch.header);
                 one.supersede(&mut keys)?;
             }
-            _ if is_compacted => {
-                let one = both.0.as_ref().filter(|_| at_source <= here);
+            // Only compaction leaves a gap at the source. It may have been turned off since.
+            (one, _) if is_compacted || here < at_source || one.as_ref().is_some_and(Seen::lacks_records) => {
+                let one = one.as_ref().filter(|_| at_source <= here);
                 let other = both.1.as_ref().filter(|_| here <= at_source);
                 found.difference = compare_cleaned(&mut keys, one, other)?;
             }
@@ -261,6 +264,10 @@ impl Seen {
     /// Forgets earlier differences in the keys of this batch, unless it was aborted.
     fn supersede(&self, keys: &mut Keys) -> Result<(), String> {
         if self.outcome == Outcome::Hidden { Ok(()) } else { keys.superseded_by(&self.batch) }
+    }
+
+    fn lacks_records(&self) -> bool {
+        self.batch.header.record_count <= self.batch.header.last_offset_delta
     }
 
     fn base_offset(&self) -> i64 {
