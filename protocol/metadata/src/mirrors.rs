@@ -87,6 +87,8 @@ pub struct Mirror {
     /// Whether copies get the replication factor and the inherited settings of their source.
     pub has_defaults_of_source: bool,
     pub syncs_groups: bool,
+    /// Whether it was set up at `weir.version` 4 or later, so that an offset without its mark is from a client.
+    pub marks_all_offsets: bool,
     pub syncs_acls: bool,
     pub syncs_quotas: bool,
     topics: NameFilter,
@@ -135,6 +137,7 @@ impl Mirror {
             syncs_configs: configs.bool("sync.topic.configs"),
             has_defaults_of_source: configs.string(TOPIC_DEFAULTS) == "source",
             syncs_groups: configs.bool("sync.group.offsets"),
+            marks_all_offsets: values.contains_key(TOPIC_DEFAULTS),
             syncs_acls: configs.bool("sync.acls"),
             syncs_quotas: configs.bool("sync.client.quotas"),
             topics: NameFilter::read(&configs, "topics", "topics.exclude")?,

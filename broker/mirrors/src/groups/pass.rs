@@ -92,11 +92,12 @@ async fn store(
     let mut seen = None;
     if copying.standby.is_none() {
         let seen = seen.insert(copying.status.groups.0.lock().get(name).cloned().unwrap_or_default());
-        let has_lived_here =
-            here.keys().any(|it| !seen.contains_key(it)) && presence(context, name).await? != Presence::None;
+        let is_unmarked_own = copying.mirror.marks_all_offsets
+            || (here.keys().any(|it| !seen.contains_key(it))
+                && presence(context, name).await? != Presence::None);
         wanted.retain(|partition, there| {
             let (source, own) = (offsets[partition].offset, here.get(partition));
-            let is_replaced = replaces((there, source), own, seen.get(partition), has_lived_here);
+            let is_replaced = replaces((there, source), own, seen.get(partition), is_unmarked_own);
             let left = (is_replaced || own.is_some_and(|own| own.committed == *there)).then(|| there.clone());
             seen.insert(partition.clone(), LastSync { source, left });
             is_replaced
@@ -111,11 +112,12 @@ async fn store(
 }
 
 /// Whether the source's offset replaces the local one. `source` is limited to the end of the copy.
+/// `is_unmarked_own` says that a local offset without the mark of a mirror was committed by a client.
 fn replaces(
     (source, source_offset): (&CommittedOffset, i64),
     here: Option<&LocalOffset>,
     seen: Option<&LastSync>,
-    has_lived_here: bool,
+    is_unmarked_own: bool,
 ) -> bool {
     let Some(LocalOffset { committed: here, is_copied }) = here else { return true };
     match seen {
@@ -123,7 +125,7 @@ fn replaces(
         Some(LastSync { left: Some(left), .. }) if left == here => true,
         // The group has consumed here. If its offset at the source changes, it has resumed there.
         Some(seen) => source_offset != seen.source && source.offset > here.offset,
-        None => *is_copied || (!has_lived_here && source.offset >= here.offset),
+        None => *is_copied || (!is_unmarked_own && source.offset >= here.offset),
     }
 }
 
@@ -155,10 +157,10 @@ mod tests {
 
     #[test]
     fn a_group_that_has_read_here_is_not_sent_back_to_its_offset_at_the_source() {
-        let takes = |source: i64, here: i64, seen: Option<(i64, Option<i64>)>, has_lived_here| {
+        let takes = |source: i64, here: i64, seen: Option<(i64, Option<i64>)>, is_unmarked_own| {
             let seen = seen.map(|(source, left)| LastSync { source, left: left.map(at) });
             let here = LocalOffset { committed: at(here), is_copied: false };
-            replaces((&at(source), source), Some(&here), seen.as_ref(), has_lived_here)
+            replaces((&at(source), source), Some(&here), seen.as_ref(), is_unmarked_own)
         };
         assert!(replaces((&at(5), 5), None, None, true), "it has no offset here");
         assert!(takes(9, 5, Some((5, Some(5))), false), "it reads at the source");

@@ -136,6 +136,7 @@ fn a_reset_at_the_source_is_copied_after_a_pause_and_a_restart() {
     };
     let from = source_file(source.dir.path(), &there);
     commit(&there, "moved", 5);
+    commit(&there, "replays", 18);
     reset(20);
     weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
     await_offset(&node, 20);
@@ -147,11 +148,16 @@ fn a_reset_at_the_source_is_copied_after_a_pause_and_a_restart() {
 
     // Like a consumer that uses assign(), this commits without joining the group.
     commit(&here, "moved", 15);
+    commit(&here, "replays", 3);
     node.kill();
     reset(4);
     node.launch();
     await_offset(&node, 4);
-    let cutover = weir(&here, &format!("mirror cutover m --from {from} --still 1 --timeout 5"));
+    let cutover = format!("mirror cutover m --from {from} --still 1 --timeout 5");
+    let refused = weir(&here, &cutover);
+    assert!(refused.code != 0 && refused.err.contains("the copy has 3: unless a client"), "{refused:?}");
+    commit(&there, "replays", 3);
+    let cutover = weir(&here, &cutover);
     let warning = "group moved has offset 15 of orders-0 here, but 5 at the source";
     assert!(cutover.code == 0 && cutover.err.contains(warning), "{cutover:?}");
 }
