@@ -267,10 +267,14 @@ impl Workload {
             if self.is_stopped() {
                 return;
             }
+            self.collect_acknowledgements();
             let offset = {
                 let mut ledger = self.ledger();
                 let log = ledger.log(place);
-                let offset = (log.end() - client.below(150) as i64).max(0);
+                // A follower that restarts at the log start cannot recognize the retry of an earlier record, as in Kafka.
+                let settled = log.acknowledged.iter().rfind(|(_, value)| value.starts_with("i-"));
+                let end = log.end().min(settled.map_or(0, |(offset, _)| offset + 1));
+                let offset = (end - client.below(150) as i64).max(0);
                 log.deleted_to = log.deleted_to.max(offset);
                 offset
             };
