@@ -536,6 +536,7 @@ fn raft_config(timing: &Timing) -> openraft::Config {
     openraft::Config {
         cluster_name: "metadata".to_owned(),
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: limit_ms,
         election_timeout_min: limit_ms + 1,
         election_timeout_max: limit_ms + 2,

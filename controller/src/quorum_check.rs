@@ -41,7 +41,7 @@ pub(crate) fn voters_differ(node: &Node, metrics: &Metrics) -> Option<String> {
     let committed = &metrics.committed_membership_config;
     let is_applied =
         metrics.last_applied.map(|id| id.index) >= committed.log_id().as_ref().map(|id| id.index);
-    let vacancies = committed.membership().learner_ids().filter(RaftId::is_vacancy);
+    let vacancies = committed.membership().non_write_voter_ids().filter(RaftId::is_vacancy);
     let voters: BTreeSet<i32> = committed.voter_ids().chain(vacancies).map(|id| id.node).collect();
     if node.voters.is_empty() || voters.is_empty() || !is_applied {
         return None;

@@ -492,7 +492,7 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
         }
     }
     let nodes = nodes_of(stored.membership());
-    let back = stored.membership().learner_ids().find(|id| is_back(node, metrics, members, id));
+    let back = stored.membership().non_write_voter_ids().find(|id| is_back(node, metrics, members, id));
     if let Some(back) = back.filter(|_| node.active().here)
         && let Err(error) = node.give_back_vote(back).await
     {
@@ -508,7 +508,7 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
     };
     let is_static = node.publisher.committed().image.features.level(KRAFT_VERSION) == 0;
     let stays = |id: &RaftId| *id == node.id || is_static && id.is_vacancy();
-    let observer = stored.membership().learner_ids().find(|id| !stays(id) && is_expired(id));
+    let observer = stored.membership().non_write_voter_ids().find(|id| !stays(id) && is_expired(id));
     if let Some(observer) = observer.filter(|_| node.active().here) {
         tracing::info!(gone = %observer, "removing an observer that is not responding");
         if let Err(error) = node.forget(observer).await {

@@ -47,19 +47,39 @@ impl Authority {
 
     fn server(&self) -> Arc<ServerConfig> {
         let (chain, key) = self.certificate("localhost");
-        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+        let config =
+            ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_no_client_auth()
+                .with_single_cert(chain, key);
         Arc::new(with_kernel_tls_if_requested(config.unwrap()))
     }
 
     fn server_with_client_auth(&self) -> Arc<ServerConfig> {
         let (chain, key) = self.certificate("localhost");
-        let verifier = WebPkiClientVerifier::builder(Arc::new(self.roots())).build().unwrap();
-        let config = ServerConfig::builder().with_client_cert_verifier(verifier);
+        let verifier = WebPkiClientVerifier::builder_with_provider(
+            Arc::new(self.roots()),
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .build()
+        .unwrap();
+        let config =
+            ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_client_cert_verifier(verifier);
         Arc::new(with_kernel_tls_if_requested(config.with_single_cert(chain, key).unwrap()))
     }
 
     fn client(&self) -> Arc<ClientConfig> {
-        Arc::new(ClientConfig::builder().with_root_certificates(self.roots()).with_no_client_auth())
+        Arc::new(
+            ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_root_certificates(self.roots())
+                .with_no_client_auth(),
+        )
     }
 }
 
@@ -221,7 +241,11 @@ fn a_client_certificate_is_shown_to_the_server() {
         let authority = Authority::new();
         let (chain, key) = authority.certificate("alice");
         let own = chain[0].clone();
-        let client = ClientConfig::builder().with_root_certificates(authority.roots());
+        let client =
+            ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_root_certificates(authority.roots());
         let client = Arc::new(client.with_client_auth_cert(chain, key).unwrap());
         let (near, far) = handshake(&host, client, authority.server_with_client_auth()).await;
         let (near, far) = (near.unwrap(), far.unwrap());

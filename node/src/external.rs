@@ -135,7 +135,11 @@ mod tests {
         let own = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         let own = own.signed_by(&own_key, &Issuer::new(params, key)).expect("signed");
         let key = rustls::pki_types::PrivateKeyDer::try_from(own_key.serialize_der()).expect("its key");
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config =
+            rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_no_client_auth();
         (Arc::new(config.with_single_cert(vec![own.der().clone()], key).expect("they fit")), authority)
     }
 

@@ -196,7 +196,11 @@ pub(crate) mod tests {
             .for_each(|(name, text)| std::fs::write(account.path().join(name), text).expect("written"));
         let private =
             rustls::pki_types::PrivateKeyDer::try_from(key.signing_key.serialize_der()).expect("a key");
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config =
+            rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_no_client_auth();
         let config = config.with_single_cert(vec![key.cert.der().clone()], private).expect("a server");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();

@@ -37,7 +37,12 @@ impl Connection {
         let Some(authority) = authority else { return Connection { socket, stream: Box::new(plain) } };
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(authority).unwrap()).unwrap();
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let config =
+            rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .expect("TLS 1.3 is supported")
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         let tls = rustls::ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
         Connection { socket, stream: Box::new(rustls::StreamOwned::new(tls, plain)) }
     }

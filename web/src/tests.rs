@@ -90,11 +90,20 @@ fn routes() -> Router {
 fn certificate() -> (Arc<rustls::ServerConfig>, Arc<rustls::ClientConfig>) {
     let own = rcgen::generate_simple_self_signed(vec!["server".to_owned()]).unwrap();
     let key = own.signing_key.serialize_der().try_into().unwrap();
-    let server = rustls::ServerConfig::builder().with_no_client_auth();
+    let server =
+        rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("TLS 1.3 is supported")
+            .with_no_client_auth();
     let server = server.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
-    let client = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let client =
+        rustls::ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("TLS 1.3 is supported")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     (Arc::new(server), Arc::new(client))
 }
 

@@ -78,7 +78,7 @@ fn describe(node: &Node, epoch: i32, with_directories: bool) -> PartitionData {
         replica_directory_id: if has_directory { id.directory } else { Uuid::ZERO },
         ..replica(node, &metrics, id, end_offset)
     };
-    let learners = membership.learner_ids().map(|id| state(id, with_directories));
+    let learners = membership.non_write_voter_ids().map(|id| state(id, with_directories));
     let mut observers: Vec<ReplicaState> = learners.collect();
     let are_members: BTreeSet<i32> = membership.nodes().map(|(id, _)| id.node).collect();
     observers.extend(

@@ -14,13 +14,13 @@ use host::Mutex;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use protocol::{ClusterId, Uuid, bounds};
 
-use super::rpc::{self, Header, Request, Response, SnapshotPart};
+use super::rpc::{self, AppendResponse, Header, Request, Response, SnapshotPart};
 use super::state_machine::Checkpoint;
 use super::types::{LogId, Membership, RaftId, Snapshot, TypeConfig, Vote, Voter};
 use crate::peer::{Peer, PeerAccess};
@@ -230,14 +230,18 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         append: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(&Request::Append(append), Duration::ZERO).await? {
-            Response::Append(response) => {
-                self.access.timing.record_response(self.peer.response_time());
-                Ok(response)
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let (previous, last) = (append.prev_log_id, append.last_log_id());
+        let result = match (self.call(&Request::Append(append), Duration::ZERO).await?, previous) {
+            (Response::Append(AppendResponse::Success), _) => Ok(last),
+            (Response::Append(AppendResponse::Conflict), Some(log_id)) => {
+                Err(AppendError::Conflict { log_id, hint: None })
             }
-            _ => Err(CallError::Unexpected.into()),
-        }
+            (Response::Append(AppendResponse::HigherVote(vote)), _) => Err(AppendError::HigherVote(vote)),
+            _ => return Err(CallError::Unexpected.into()),
+        };
+        self.access.timing.record_response(self.peer.response_time());
+        Ok(result)
     }
 
     async fn vote(

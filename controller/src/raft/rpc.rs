@@ -15,16 +15,14 @@
 //! directory id, and the leader must not attribute its responses to the old voter.
 
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use protocol::{ClusterId, DecodeError, Decoder, Encoder, Str, Uuid};
 
 use super::codec::{
     blob, entry, finish, log_id, option, put_blob, put_entry, put_log_id, put_option, put_raft_id,
     put_snapshot_meta, put_vote, raft_id, snapshot_meta, vote,
 };
-use super::types::{LogId, RaftId, SnapshotMeta, TypeConfig, Vote};
+use super::types::{RaftId, SnapshotMeta, TypeConfig, Vote};
 
 const MAGIC: &[u8; 8] = b"WEIRRAFT";
 /// The version that encodes the cluster id as 16 bytes.
@@ -77,7 +75,7 @@ pub enum Response {
         life: Uuid,
         initialized: bool,
     },
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResponse),
     Vote(VoteResponse<TypeConfig>),
     Snapshot(Vote),
     /// The part was accepted, and the sender may send the next.
@@ -97,6 +95,15 @@ pub enum Response {
     IdTaken {
         address: String,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendResponse {
+    /// All entries were accepted.
+    Success,
+    /// The receiver lacks the entry that precedes them.
+    Conflict,
+    HigherVote(Vote),
 }
 
 /// Whether the payload of an Envelope is one of these requests.
@@ -227,12 +234,13 @@ fn append(input: &mut Decoder) -> Result<AppendEntriesRequest<TypeConfig>, Decod
 fn put_vote_request(out: &mut Encoder, request: &VoteRequest<TypeConfig>) {
     put_vote(out, &request.vote);
     put_option(out, request.last_log_id.as_ref(), put_log_id);
-    out.bool(request.leadership_transfer);
+    out.bool(request.leadership_transfer_from.is_some());
 }
 
 fn vote_request(input: &mut Decoder) -> Result<VoteRequest<TypeConfig>, DecodeError> {
     let mut request = VoteRequest::new(vote(input)?, option(input, log_id)?);
-    request.leadership_transfer = input.bool()?;
+    // The format does not say which leader began the transfer. `service.rs` replaces this vote.
+    request.leadership_transfer_from = input.bool()?.then_some(request.vote);
     Ok(request)
 }
 
@@ -316,28 +324,22 @@ pub fn decode_response(bytes: Bytes) -> Result<Response, DecodeError> {
     Ok(response)
 }
 
-fn put_append_response(out: &mut Encoder, response: &AppendEntriesResponse<TypeConfig>) {
-    let put = |out: &mut Encoder, id: &Option<LogId>| put_option(out, id.as_ref(), put_log_id);
+fn put_append_response(out: &mut Encoder, response: &AppendResponse) {
     match response {
-        AppendEntriesResponse::Success => out.i8(0),
-        AppendEntriesResponse::PartialSuccess(upto) => {
-            out.i8(1);
-            put(out, upto);
-        }
-        AppendEntriesResponse::Conflict => out.i8(2),
-        AppendEntriesResponse::HigherVote(higher) => {
+        AppendResponse::Success => out.i8(0),
+        AppendResponse::Conflict => out.i8(2),
+        AppendResponse::HigherVote(higher) => {
             out.i8(3);
             put_vote(out, higher);
         }
     }
 }
 
-fn append_response(input: &mut Decoder) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
+fn append_response(input: &mut Decoder) -> Result<AppendResponse, DecodeError> {
     Ok(match input.i8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(option(input, log_id)?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(vote(input)?),
+        0 => AppendResponse::Success,
+        2 => AppendResponse::Conflict,
+        3 => AppendResponse::HigherVote(vote(input)?),
         other => return Err(DecodeError::Unknown { what: "append response", value: other.into() }),
     })
 }

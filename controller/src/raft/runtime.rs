@@ -63,6 +63,14 @@ impl rt::Instant for HostInstant {
     fn now() -> HostInstant {
         HostInstant(host::current().clock().now().since_start())
     }
+
+    fn checked_add(&self, by: Duration) -> Option<HostInstant> {
+        self.0.checked_add(by).map(HostInstant)
+    }
+
+    fn checked_sub(&self, by: Duration) -> Option<HostInstant> {
+        self.0.checked_sub(by).map(HostInstant)
+    }
 }
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -11,13 +11,11 @@ use host::{Clock, Host, Instant, Mutex};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Infallible;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use protocol::{ClusterId, Uuid, bounds};
 use tokio::sync::watch;
 
-use super::rpc::{self, Header, Request, Response, SnapshotPart};
+use super::rpc::{self, AppendResponse, Header, Request, Response, SnapshotPart};
 use super::state_machine::Checkpoint;
 use super::timing::Timing;
 use super::types::{Raft, RaftId, Snapshot, TypeConfig, Vote, Voter};
@@ -130,9 +128,13 @@ impl Service {
             }
             Request::Append(append) => {
                 let handling = self.timing.handle(append.vote);
-                let response = self.raft.append_entries(append).await?;
+                let response = match self.raft.append_entries(append).await? {
+                    Ok(_) => AppendResponse::Success,
+                    Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+                    Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+                };
                 // A sender with an outdated vote is no longer the leader.
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.heard();
                     handling.accept();
                 }
@@ -180,13 +182,14 @@ impl Service {
     }
 
     async fn vote(&self, mut request: VoteRequest<TypeConfig>) -> Result<VoteResponse<TypeConfig>, Error> {
-        if !request.leadership_transfer && self.has_leader().await? {
+        if request.leadership_transfer_from.is_none() && self.has_leader().await? {
             let mut own = self.raft.pre_vote(request).await?;
             own.vote_granted = false;
             return Ok(own);
         }
         // This only makes openraft ignore its lease. It still compares the votes and the logs.
-        request.leadership_transfer = true;
+        let own_vote = self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(Error::Fatal)?;
+        request.leadership_transfer_from = Some(own_vote);
         let handling = self.timing.handle(request.vote);
         let response = self.raft.vote(request).await?;
         if response.vote_granted {

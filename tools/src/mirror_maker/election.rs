@@ -74,7 +74,7 @@ impl Election {
                 Some(ErrorCode::GroupAuthorizationFailed) => {
                     tracing::warn!(%group, "the user lacks READ on this group at the target; a second process would copy each record again");
                     *self.role.lock() = Role::Alone;
-                    return std::future::pending().await;
+                    std::future::pending::<()>().await;
                 }
                 _ => {
                     tracing::warn!(%group, %error, "cannot join the group of the processes at the target; retrying")

@@ -26,7 +26,11 @@ pub(super) async fn behind_tls(mock: &Mock, dir: &Path) -> (String, String) {
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let key = rcgen::KeyPair::generate().unwrap();
     let (own, key) = (params.self_signed(&key).unwrap(), key.serialize_der().try_into().unwrap());
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config =
+        rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("TLS 1.3 is supported")
+            .with_no_client_auth();
     let config = config.with_single_cert(vec![own.der().clone()], key).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

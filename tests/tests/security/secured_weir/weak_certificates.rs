@@ -32,8 +32,14 @@ fn make_certificates(dir: &Path) {
 fn serve(dir: &Path) -> (String, Receiver<bool>) {
     let chain = vec![CertificateDer::from_pem_file(dir.join("own.pem")).unwrap()];
     let key = PrivateKeyDer::from_pem_file(dir.join("own.key")).unwrap();
-    let config =
-        Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap());
+    let config = Arc::new(
+        rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("TLS 1.3 is supported")
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .unwrap(),
+    );
     let (listener, (sender, outcomes)) = (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::channel());
     let url = format!("https://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {

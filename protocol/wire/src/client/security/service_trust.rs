@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
 
 use crate::security::KeyError;
 use crate::security::stores::Store;
@@ -34,8 +35,10 @@ impl ServiceTrust<'_> {
             None => Trust::empty(self.takes_weak),
         };
         let verifier = OfServers::new(if self.with_system { trust.with_system() } else { trust }, true)?;
-        let builder =
-            ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let builder = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         Ok(Arc::new(builder.with_no_client_auth()))
     }
 }
