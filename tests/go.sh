@@ -4,7 +4,7 @@
 # Debian's may be years old. A newer one comes from Go's module proxy, which serves toolchains as modules, once per machine into the cache.
 set -euo pipefail
 
-WANTED=1.26.0
+WANTED=1.27.0
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/go-$WANTED
 
 is_new_enough() {

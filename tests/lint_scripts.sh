@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # mypy needs the types of pytest for the fixture.
-python_linters=(ruff==0.14.0 mypy==1.18.2 pytest==9.2.0)
+python_linters=(ruff==0.17.9 mypy==2.5.0 pytest==9.2.0)
 venv=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/python-linters
 
 install_package() {

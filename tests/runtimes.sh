@@ -359,7 +359,7 @@ run_client() {
     librdkafka-share) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_share.py" "$@" ;;
     franz-go-share) exec "$clients/go/share" "$@" ;;
     java-steady) jvm "$here/clients/java/Steady.java" "$@" ;;
-    librdkafka-steady) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_steady.py" "$@" ;;
+    librdkafka-steady) exec "${CLIENT_PYTHON:-$clients/python/bin/python}" "$here/clients/python/librdkafka_steady.py" "$@" ;;
     franz-go-steady | sarama-steady) exec "$clients/go/steady" "${name%-steady}" "$@" ;;
     kafkajs-steady) NODE_PATH=$clients/javascript/node_modules exec node "$here/clients/javascript/steady.js" "$@" ;;
     franz-go-throughput) exec "$clients/go/throughput" "$@" ;;

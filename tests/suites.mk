@@ -61,9 +61,11 @@ balancer: build ## run the long tests of healing, balancing and a rolling restar
 alerts: build test-deps ## run bad and good days under a real Prometheus with the shipped rules (needs root)
 	$(LONG_TESTS) -E 'test(/^cluster::alerts::/)'
 
-steering: build test-deps ## run five client libraries and librdkafka 2.4 in one zone through 50 restarts
-	tests/runtimes.sh python -m pip install -q --upgrade --target target/old-librdkafka confluent-kafka==2.4.0
-	RESTARTS=50 OLD_LIBRDKAFKA="$(CURDIR)/target/old-librdkafka" $(LONG_TESTS) -E 'test(/^cluster::steering::/)' --no-capture
+steering: build test-deps ## run five client libraries and librdkafka 2.4 in one zone through 50 restarts (needs micromamba)
+	@# That release has no build for a newer Python.
+	micromamba create --quiet --yes --prefix "$(CURDIR)/target/old-librdkafka" --channel conda-forge python=3.12 pip
+	target/old-librdkafka/bin/python -m pip install -q confluent-kafka==2.4.0
+	RESTARTS=50 OLD_LIBRDKAFKA="$(CURDIR)/target/old-librdkafka/bin/python" $(LONG_TESTS) -E 'test(/^cluster::steering::/)' --no-capture
 
 frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, MirrorMaker, Flink and Spark
 	@tests/frameworks/engines.sh install

@@ -8,16 +8,18 @@ set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 dir=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/aws
+# pyenv looks for .python-version here, although packages are installed from another directory.
+export PYENV_DIR=$here
 slf4j=org.slf4j:slf4j-simple:1.7.36
 
 # Each line is a directory, its installer and its packages. KCL and KPL need different versions of protobuf.
-short="python pip boto3==1.45.8 confluent-kafka==2.16.1 aws-msk-iam-sasl-signer-python==1.0.2
-javascript npm @aws-sdk/client-kinesis@3.1186.0 aws-msk-iam-sasl-signer-js@1.0.3 kafkajs@2.2.4
-sdk maven software.amazon.awssdk:kinesis:2.59.7 $slf4j
+short="python pip boto3==1.45.15 confluent-kafka==2.16.2 aws-msk-iam-sasl-signer-python==1.0.2
+javascript npm @aws-sdk/client-kinesis@3.1196.0 aws-msk-iam-sasl-signer-js@1.0.3 kafkajs@2.2.4
+sdk maven software.amazon.awssdk:kinesis:2.61.10 $slf4j
 iam maven software.amazon.msk:aws-msk-iam-auth:2.4.0 org.apache.kafka:kafka-clients:4.4.0 $slf4j"
 long="$short
 dynamodb maven com.amazonaws:DynamoDBLocal:2.6.1
-pyarrow pip pyarrow==21.0.0
+pyarrow pip pyarrow==27.0.0
 kcl maven software.amazon.kinesis:amazon-kinesis-client:3.5.1 org.slf4j:slf4j-simple:2.0.17
 kpl maven software.amazon.kinesis:amazon-kinesis-producer:1.1.1 org.slf4j:slf4j-simple:2.0.17
 flink maven org.apache.flink:flink-clients:1.20.5 org.apache.flink:flink-connector-base:1.20.5 org.apache.flink:flink-connector-kinesis:4.3.0-1.19 $slf4j

@@ -25,22 +25,13 @@ install_programs() {
     "${missing[@]}" fonts-liberation >&2
 }
 
-# Debian 12 has Node.js 18, on which only an older Playwright runs.
-package_list() {
-  if [[ $(node --version 2> /dev/null) == v1[89].* ]]; then
-    sed -E 's/("playwright-core": )"[^"]*"/\1"1.58.2"/' "$here/package.json"
-  else
-    cat "$here/package.json"
-  fi
-}
-
-has_packages() { package_list | cmp -s - "$packages/.done"; }
+has_packages() { cmp -s "$here/package.json" "$packages/.done"; }
 
 install_packages() {
   ! has_packages || return 0
   install_programs npm
   mkdir -p "$packages"
-  package_list > "$packages/package.json"
+  cp "$here/package.json" "$packages/"
   (cd "$packages" && npm install --no-package-lock --ignore-scripts --silent --no-fund --no-audit >&2)
   cp "$packages/package.json" "$packages/.done"
 }

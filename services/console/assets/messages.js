@@ -179,7 +179,7 @@ async function openMessage(row, href = linkOf(row).href) {
   linkOf(row).ariaExpanded = 'true';
   scrollBy(0, row.getBoundingClientRect().top - top);
   cell.querySelector('[data-step=previous]')?.toggleAttribute('disabled', !row.previousElementSibling);
-  cell.querySelector('[data-step=next]')?.toggleAttribute('disabled', !opened.nextElementSibling && more.hidden);
+  cell.querySelector('[data-step=next]')?.toggleAttribute('disabled', !opened.nextElementSibling && more.hidden === true);
   return true;
 }
 

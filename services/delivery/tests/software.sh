@@ -8,6 +8,8 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# pyenv looks for .python-version here, although packages are installed from another directory.
+export PYENV_DIR=$here
 script=$here/software/${1:-}.sh
 [ -f "$script" ] || { echo "software: there is no script $script" >&2; exit 2; }
 directory=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/delivery/$1

@@ -1,5 +1,5 @@
 module weir/tests/handlers
 
-go 1.26.0
+go 1.27.0
 
 require github.com/aws/aws-lambda-go v1.55.1

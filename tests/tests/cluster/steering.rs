@@ -39,14 +39,14 @@ struct Application {
 }
 
 impl Application {
-    fn start(cluster: &Secured, library: &str, topic: &'static str, python_path: &str) -> Application {
+    fn start(cluster: &Secured, library: &str, topic: &'static str, python: &str) -> Application {
         cluster.administer(&format!("topic create {topic} -p {PARTITIONS} -r 3").to_list(), "");
         // After an error, KafkaJS uses only these addresses.
         let (bootstrap, authority) = (Node::bootstrap_of(&cluster.nodes), cluster.dir.join("authority.pem"));
         let args = [bootstrap.as_str(), authority.to_str().unwrap(), "app", PASSWORD, topic, ROLES[1]];
         let output = cluster.dir.join(topic);
         let mut command = runtimes::client(&format!("{library}-steady"), &args);
-        command.env("PYTHONPATH", python_path).stdin(Stdio::piped()).stdout(File::create(&output).unwrap());
+        command.env("CLIENT_PYTHON", python).stdin(Stdio::piped()).stdout(File::create(&output).unwrap());
         let child = command.stderr(File::create(output.with_extension("log")).unwrap()).spawn().unwrap();
         Application { topic, child, output }
     }

@@ -3,4 +3,4 @@
 set -euo pipefail
 
 python3 -m venv "$1"
-"$1/bin/pip" -q --disable-pip-version-check install --no-deps chdb-core==26.9.0 >&2
+"$1/bin/pip" -q --disable-pip-version-check install --no-deps chdb-core==26.12.0 >&2

@@ -5,6 +5,6 @@
 set -euo pipefail
 
 python3 -m venv "$1/venv"
-"$1/venv/bin/pip" -q --disable-pip-version-check install --no-compile --only-binary :all: --no-deps duckdb==1.5.5 \
-  duckdb-extension-{iceberg,avro,httpfs}==1.5.5 >&2
+"$1/venv/bin/pip" -q --disable-pip-version-check install --no-compile --only-binary :all: --no-deps duckdb==2.0.0 \
+  duckdb-extension-{iceberg,avro,httpfs}==2.0.0 >&2
 echo "$1/venv/bin/python"

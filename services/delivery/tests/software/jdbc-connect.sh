@@ -16,4 +16,4 @@ END
 # A second copy of Jackson conflicts with that of Connect.
 mvn -q -B dependency:copy-dependencies -DexcludeGroupIds=com.fasterxml.jackson -DoutputDirectory="$1/plugins/jdbc" >&2
 python3 -m venv venv
-venv/bin/pip -q --disable-pip-version-check install --no-compile --target python pg8000==1.31.2 confluent-kafka==2.12.2 >&2
+venv/bin/pip -q --disable-pip-version-check install --no-compile --target python pg8000==1.31.8 confluent-kafka==2.16.2 >&2

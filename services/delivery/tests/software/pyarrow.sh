@@ -3,5 +3,5 @@
 set -euo pipefail
 
 python3 -m venv "$1/venv" >&2
-"$1/venv/bin/pip" install --quiet --no-compile 'pyarrow==21.0.0' >&2
+"$1/venv/bin/pip" install --quiet --no-compile 'pyarrow==27.0.0' >&2
 echo "$1/venv/bin/python"
