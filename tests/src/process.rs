@@ -34,7 +34,9 @@ pub fn root() -> PathBuf {
 
 /// Ports that tests hand out: below the range from which the kernel takes the ports of outgoing connections, so that
 /// no other socket takes a port before its node listens on it.
-const TEST_PORTS: std::ops::Range<u16> = 10_240..32_768;
+const TEST_PORTS: std::ops::Range<u16> = 11_264..32_768;
+/// The ports for `make released`. Saved nodes connect to their former addresses, where no other test may listen.
+const SAVED_PORTS: std::ops::Range<u16> = 10_240..TEST_PORTS.start;
 /// A process owns whole blocks; it listens on the first port of each for as long as it lives, which is the lock.
 const PORTS_PER_BLOCK: u16 = 64;
 
@@ -55,7 +57,8 @@ pub fn free_port() -> u16 {
         if let Some(port) = own.left.find(is_free) {
             return port;
         }
-        let mut blocks = TEST_PORTS.step_by(usize::from(PORTS_PER_BLOCK));
+        let ports = if std::env::var("RELEASED").is_ok() { SAVED_PORTS } else { TEST_PORTS };
+        let mut blocks = ports.step_by(usize::from(PORTS_PER_BLOCK));
         let lock = blocks.find_map(|first| TcpListener::bind(("127.0.0.1", first)).ok());
         let lock = lock.expect("loopback has a free block of ports");
         let first = lock.local_addr().expect("it is bound").port();

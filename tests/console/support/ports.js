@@ -1,7 +1,7 @@
 // Hands out ports by the rule of tests/src/process.rs: a process owns a block while it listens on its first port.
 const net = require('node:net');
 
-const [FIRST, END, PER_BLOCK] = [10_240, 32_768, 64];
+const [FIRST, END, PER_BLOCK] = [11_264, 32_768, 64];
 const left = [];
 
 function listen(port) {

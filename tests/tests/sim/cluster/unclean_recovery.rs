@@ -45,7 +45,9 @@ fn leader(cluster: &Cluster) -> Option<i32> {
 
 /// The offset that the next record gets.
 fn next_offset(cluster: &Cluster) -> Option<(ErrorCode, i64)> {
-    let client = Client::new(cluster.world.host(), cluster.addresses());
+    let (mut addresses, live) = (cluster.addresses(), cluster.live_brokers());
+    addresses.retain(|(id, _)| live.contains_key(id));
+    let client = Client::new(cluster.world.host(), addresses);
     cluster.world.block_on(LIMIT, async move { client.produce("t", 0, "v").await }).unwrap()
 }
 
