@@ -81,6 +81,8 @@ pub fn compress(compression: Compression, level: Option<i32>, records: &[u8]) ->
             let info = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
             let mut out = FrameEncoder::with_frame_info(info, Vec::new());
             out.write_all(records).expect(MEMORY);
+            // Otherwise the header of a small frame gets the content size, which Kafka's frames do not have.
+            out.flush().expect(MEMORY);
             out.finish().expect(MEMORY)
         }
         Compression::Zstd => {

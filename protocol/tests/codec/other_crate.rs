@@ -1,5 +1,5 @@
-//! Tests that `kafka-protocol` 0.18, an independent codec for Kafka 4.1, decodes our messages and encodes the same
-//! bytes. The APIs and versions that it lacks are listed, so the comparison cannot shrink unnoticed.
+//! Tests that `kafka-protocol`, an independent codec, decodes our messages and encodes the same bytes.
+//! The APIs and versions that it lacks are listed, so the comparison cannot shrink unnoticed.
 
 use std::collections::BTreeSet;
 
@@ -10,49 +10,7 @@ use protocol::value;
 use crate::{all, interpreted, numbers};
 
 /// Fields that the other crate lacks.
-const LACKING: &[(&str, i16)] = &[
-    ("AddRaftVoterRequest", 1),
-    ("AddRaftVoterResponse", 1),
-    ("ApiVersionsRequest", 5),
-    ("ApiVersionsResponse", 5),
-    ("BrokerHeartbeatRequest", 2),
-    ("BrokerHeartbeatResponse", 2),
-    ("DeleteGroupsRequest", 3),
-    ("DeleteGroupsResponse", 3),
-    ("DescribeLogDirsRequest", 5),
-    ("DescribeLogDirsResponse", 5),
-    ("DescribeShareGroupOffsetsRequest", 1),
-    ("DescribeShareGroupOffsetsResponse", 1),
-    ("InitProducerIdRequest", 6),
-    ("ListOffsetsRequest", 11),
-    ("ListOffsetsResponse", 11),
-    ("OffsetCommitRequest", 10),
-    ("OffsetFetchRequest", 10),
-    ("ReadShareGroupStateSummaryRequest", 1),
-    ("ReadShareGroupStateSummaryResponse", 1),
-    ("ShareAcknowledgeRequest", 2),
-    ("ShareAcknowledgeResponse", 2),
-    ("ShareFetchRequest", 2),
-    ("ShareFetchResponse", 2),
-    ("StreamsGroupDescribeRequest", 0),
-    ("StreamsGroupDescribeRequest", 1),
-    ("StreamsGroupDescribeResponse", 0),
-    ("StreamsGroupDescribeResponse", 1),
-    ("StreamsGroupHeartbeatRequest", 0),
-    ("StreamsGroupHeartbeatRequest", 1),
-    ("StreamsGroupHeartbeatResponse", 0),
-    ("StreamsGroupHeartbeatResponse", 1),
-    ("StreamsGroupTopologyDescriptionUpdateRequest", 0),
-    ("StreamsGroupTopologyDescriptionUpdateResponse", 0),
-    ("TxnOffsetCommitRequest", 6),
-    ("TxnOffsetCommitResponse", 6),
-    ("UnregisterControllerRequest", 0),
-    ("UnregisterControllerResponse", 0),
-    ("WriteShareGroupStateRequest", 1),
-    ("WriteShareGroupStateResponse", 1),
-    ("WriteTxnMarkersRequest", 2),
-    ("WriteTxnMarkersResponse", 2),
-];
+const LACKING: &[(&str, i16)] = &[("InitProducerIdRequest", 6)];
 
 /// Reads and writes a request or response with the other crate. None: it does not have that version.
 fn through_other_crate(

@@ -273,6 +273,8 @@ impl Inputs {
         let builder = GoogleCloudStorageBuilder::new()
             .with_bucket_name(&self.location.bucket)
             .with_base_url(&endpoint.to_string())
+            // Batches use Google's JSON API, which an endpoint for its XML API need not have.
+            .with_disable_bulk_delete(true)
             .with_client_options(options())
             .with_retry(RETRY)
             .with_http_connector(transport.clone());
