@@ -79,7 +79,7 @@ impl OffsetIndex {
         let bytes = self.entries.all(fs)?;
         self.clear(fs)?;
         self.whole(fs)?.sync()?;
-        let entries = bytes.chunks_exact(Entry::BYTES).map(Entry::decode);
+        let entries = bytes.as_chunks::<{ Entry::BYTES }>().0.iter().map(|entry| Entry::decode(entry));
         Ok(entries
             .map(|(o, position)| (self.base_offset.saturating_add(o.into()), position.into()))
             .collect())

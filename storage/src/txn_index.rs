@@ -134,7 +134,7 @@ impl TxnIndex {
     fn remember_all(&mut self, entries: &[u8]) {
         self.checksum = Checksum::default();
         self.pages.clear();
-        entries.chunks_exact(ENTRY_BYTES).for_each(|entry| self.remember(entry));
+        entries.as_chunks::<ENTRY_BYTES>().0.iter().for_each(|entry| self.remember(entry));
     }
 
     fn remember(&mut self, entry: &[u8]) {
@@ -171,7 +171,7 @@ impl TxnIndex {
             return Ok(Vec::new());
         }
         let bytes = fs.read_to_end(&self.path())?;
-        Ok(bytes.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes).collect())
+        Ok(bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|it| AbortedTransaction::from_bytes(it)).collect())
     }
 
     /// Whether a transaction may have been aborted at or after `offset`.
@@ -206,7 +206,9 @@ impl TxnIndex {
                     ));
                 }
             }
-            for aborted in page.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes) {
+            for aborted in
+                page.as_chunks::<ENTRY_BYTES>().0.iter().map(|it| AbortedTransaction::from_bytes(it))
+            {
                 if aborted.last_offset >= offsets.start && aborted.first_offset < offsets.end {
                     found.push(aborted);
                 }
@@ -271,7 +273,8 @@ impl TxnIndex {
         }
         let bytes = self.load(fs)?;
         let stored = if has_checksum { Checksum::read(fs, &self.checksum_path())? } else { None };
-        let entries: Vec<_> = bytes.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes).collect();
+        let entries: Vec<_> =
+            bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|it| AbortedTransaction::from_bytes(it)).collect();
         let valid_bytes = self.count_valid(&entries, i64::MAX) * ENTRY_BYTES;
         // A truncation can leave an empty file.
         self.damaged = !self.exists

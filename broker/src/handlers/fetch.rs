@@ -388,7 +388,7 @@ impl Fetch {
         let preferred = partition.preferred_reader(Offset(requested.fetch_offset), near)?;
         // If the consumer expects another epoch, the read returns the error.
         let is_current = [-1, partition.leader_epoch()].contains(&requested.current_leader_epoch);
-        let offsets = Some(partition.offsets()).filter(|_| is_current)?;
+        let offsets = is_current.then_some(partition.offsets())?;
         let data = PartitionData {
             preferred_read_replica: preferred,
             aborted_transactions: None,

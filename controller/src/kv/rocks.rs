@@ -37,7 +37,7 @@ impl Rocks {
         let db = slot.take().map_or_else(|| open_db(fs, &self.dir), Ok)?;
         let result = act(&db).map_err(io_error);
         let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
-        *slot = Some(db).filter(|_| !is_full);
+        *slot = (!is_full).then_some(db);
         result
     }
 }

@@ -379,7 +379,7 @@ fn sim_observers_with_auto_join_become_voters() {
         cluster.wipe(&world, affected);
         cluster.start(&world, affected);
         cluster.wait_voters(&world, affected, &{
-            let mut all = all.clone();
+            let mut all = all;
             all[affected] = cluster.id(affected);
             all
         });

@@ -25,7 +25,7 @@ fn every_message_and_version_round_trips() {
                 let mut out = Encoder::new();
                 write::encode(m, &value, &mut out, version).expect("a random message fits its version");
                 let bytes = out.into_bytes().expect("in memory");
-                let mut input = Decoder::new(bytes.clone());
+                let mut input = Decoder::new(bytes);
                 let read = read::decode(m, &mut input, version)
                     .unwrap_or_else(|e| panic!("{} v{version}: {e}", m.name));
                 assert_eq!(diff(&value, &read), [], "{} v{version}", m.name);

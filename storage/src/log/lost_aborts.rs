@@ -63,7 +63,7 @@ impl Log {
             segment.txn_index.replace(fs, &aborted)?;
             self.lacks_producer_batches |= !aborted.is_empty() && !segment.damage.is_empty();
             segment.release();
-            carried = Some(producers).filter(|_| segment.damage.is_empty());
+            carried = segment.damage.is_empty().then_some(producers);
         }
         Ok(())
     }

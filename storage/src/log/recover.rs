@@ -226,7 +226,7 @@ fn read_batches(
     checker.epochs = stored.as_slice();
     // A missing `.unflushed` file does not show that the list has the latest epochs.
     checker.epochs_end = stored.last().map_or(0, |(_, start)| *start).max(recovery_point).min(flushed_end);
-    checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX && !was_truncated);
+    checker.last_batch_end = (extent.end_offset == i64::MAX && !was_truncated).then_some(flushed_end);
     loop {
         let step = if segment.end_offset < flushed_end {
             checker.step()?

@@ -187,7 +187,7 @@ impl Segment {
             if !is_expected || !(base..end_offset).contains(&last) {
                 return false;
             }
-            (next, found) = (Some(last + 1), Some(batch).filter(|_| last >= offset));
+            (next, found) = (Some(last + 1), (last >= offset).then_some(batch));
             found.is_none()
         })?;
         Ok(found)
@@ -241,7 +241,7 @@ impl Segment {
             let fits = header.max_timestamp >= timestamp
                 && header.last_offset().0 >= from
                 && header.record_count > 0;
-            found = Some(batch).filter(|_| fits);
+            found = fits.then_some(batch);
             !fits
         })?;
         let (end, end_offset) = found.map_or((self.size_bytes, self.end_offset), |batch| {

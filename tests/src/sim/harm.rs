@@ -87,7 +87,7 @@ impl Harm {
             Kind::OlderVersion => content.clone_from(older.unwrap()),
             Kind::Deleted => {}
         }
-        Harm { path, kind, content: Some(content).filter(|_| kind != Kind::Deleted) }
+        Harm { path, kind, content: (kind != Kind::Deleted).then_some(content) }
     }
 
     pub fn apply(&self, fs: &Fs) {

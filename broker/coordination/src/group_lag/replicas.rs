@@ -260,7 +260,7 @@ fn backlogs_of(
 ) -> BTreeMap<GroupPosition, Backlog> {
     let offsets = offsets_of(response);
     let known = |ms: i64| (ms >= 0).then_some(ms);
-    let backlog = |(index, (reader, times)): (usize, (&GroupPosition, &[i64]))| {
+    let backlog = |(index, (reader, times)): (usize, (&GroupPosition, &[i64; 2]))| {
         // An earlier release reports only the times.
         let counted = response.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {
             record_count: if times[0] == Rest::NOTHING_FOR_MS { 0 } else { reader.offsets_left(&offsets) },
@@ -283,7 +283,7 @@ fn backlogs_of(
     };
     readers
         .iter()
-        .zip(response.unread_for_and_expires_in_ms.chunks_exact(2))
+        .zip(response.unread_for_and_expires_in_ms.as_chunks::<2>().0)
         .enumerate()
         .filter_map(backlog)
         .collect_map()

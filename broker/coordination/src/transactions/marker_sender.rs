@@ -63,8 +63,7 @@ impl MarkerSender {
     /// Cancellation is safe: partitions accept a repeated marker.
     pub(super) async fn send(&self, markers: &Markers, coordinator_epoch: i32) -> Vec<TopicPartition> {
         let Markers { producer, is_commit, transaction_version, .. } = *markers;
-        let decided_ms =
-            Some(markers.decided_ms).filter(|_| !self.writer.logs.config.broken.omits_decision_times);
+        let decided_ms = (!self.writer.logs.config.broken.omits_decision_times).then_some(markers.decided_ms);
         let mut marker = Marker {
             producer,
             is_commit,

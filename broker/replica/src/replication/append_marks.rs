@@ -21,7 +21,7 @@ pub fn write(marks: &[AppendMark]) -> Vec<i64> {
 
 /// Ignores kinds of marks that a later release may add.
 pub fn read(numbers: &[i64]) -> Vec<AppendMark> {
-    let mark = |numbers: &[i64]| {
+    let mark = |numbers: &[i64; 3]| {
         let time = match numbers[1] {
             AFTER => AppendTime::After { ms: numbers[2] },
             AT => AppendTime::At { ms: numbers[2] },
@@ -29,5 +29,5 @@ pub fn read(numbers: &[i64]) -> Vec<AppendMark> {
         };
         Some(AppendMark { from: Offset(numbers[0]), time })
     };
-    numbers.chunks_exact(3).filter_map(mark).collect()
+    numbers.as_chunks::<3>().0.iter().filter_map(mark).collect()
 }

@@ -162,7 +162,7 @@ fn outline(part: &response::Subtopology) -> Subtopology {
         stores: Vec::new(),
         successors: next.iter().map(|next| Str::from_static(next.name())).collect(),
     };
-    let sink = Some(NodeType::Sink).filter(|_| !part.repartition_sink_topics.is_empty());
+    let sink = (!part.repartition_sink_topics.is_empty()).then_some(NodeType::Sink);
     let mut nodes = vec![
         node(NodeType::Source, &input_topics, Some(NodeType::Processor)),
         node(NodeType::Processor, &[], sink),

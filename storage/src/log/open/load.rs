@@ -67,7 +67,7 @@ impl Found {
         // A clean shutdown has also stored the start in the leader epochs, which `fill_start` consults.
         let is_confirmed = !files.is_foreign || files.clean && leader_epochs.latest().is_some();
         let is_known = is_confirmed && (!is_tiered || local_start > 0);
-        let expected = Some(start.max(local_start)).filter(|_| is_known);
+        let expected = is_known.then_some(start.max(local_start));
         let listing = Listing { dir, names: &names };
         match first_base {
             Some(base) if listing.fill_start(fs, (expected, base), &leader_epochs)? => {

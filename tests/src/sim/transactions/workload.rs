@@ -175,7 +175,7 @@ impl Workload {
         library: Option<Library>,
         group: Option<&'static str>,
     ) {
-        for instance in 0.. {
+        for instance in 0..u32::MAX {
             let producer = self.producer(id, library, TIMEOUT).await;
             if instance > 0 {
                 self.record(Event::Fenced { producer: format!("{id}{}", instance - 1) });
@@ -194,7 +194,7 @@ impl Workload {
 
     /// Opens transactions that only their time-out can end.
     async fn abandon_transactions(self: Arc<Self>) {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             self.pause_up_to(8000).await;
             let (name, partition) = (format!("gone{number}"), self.below(PARTITIONS as u64) as i32);
             let mut producer = self.producer(&name, None, TIMEOUT / 3).await;

@@ -79,7 +79,7 @@ pub trait Sum: Sized {
     }
 
     fn decode(bytes: &[u8]) -> Vec<Self> {
-        bytes.chunks_exact(SUM_BYTES).map(Self::read).collect()
+        bytes.as_chunks::<SUM_BYTES>().0.iter().map(|sum| Self::read(sum)).collect()
     }
 
     fn digest(all: &[Self]) -> Bytes {

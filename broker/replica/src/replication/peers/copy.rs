@@ -66,7 +66,7 @@ impl Peers {
             ErrorCode::None => {}
             error => return Err(error.into()),
         }
-        let aborted = |numbers: &[i64]| AbortedTransaction {
+        let aborted = |numbers: &[i64; 3]| AbortedTransaction {
             producer_id: numbers[0],
             first_offset: numbers[1],
             last_offset: numbers[2],
@@ -76,7 +76,7 @@ impl Peers {
             offsets: copy.from_offset..copy.to_offset,
             batches: copy.batches,
             committed_end: copy.high_watermark,
-            aborted: copy.aborted_offsets.chunks_exact(3).map(aborted).collect(),
+            aborted: copy.aborted_offsets.as_chunks::<3>().0.iter().map(aborted).collect(),
         })
     }
 }

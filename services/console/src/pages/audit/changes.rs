@@ -122,7 +122,7 @@ fn config_changes(of: &Value) -> String {
     let changes = items(&of["configs"]).map(|config| {
         let is_deleted = code(&config["configOperation"]) == admin::configs::DELETE;
         let [name, value] = ["name", "value"].map(|field| config[field].as_str().unwrap_or_default());
-        (name, Some(value).filter(|_| !is_deleted))
+        (name, (!is_deleted).then_some(value))
     });
     delivery::describe(&text(&of["resourceName"]), changes.collect())
 }
