@@ -48,6 +48,10 @@ impl Deadline {
         }
     }
 
+    pub fn remaining(&self, now: Instant) -> Duration {
+        self.at.map_or(Duration::MAX, |at| at.saturating_since(now))
+    }
+
     /// Sleeps before the next poll, longer if the last poll was slow. Returns false at the deadline.
     pub async fn pause(&self, clock: &Clock, poll_took: Duration) -> bool {
         // Polling a large cluster is expensive for its brokers, so sleep most of the time.

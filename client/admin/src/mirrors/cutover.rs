@@ -307,10 +307,12 @@ impl<'a> Cutover<'a> {
         let mut notes = Vec::new();
         let is_fenced = self.options.deny_writes && !mirror.forwards_produce;
         let mut producers = self.settle(source, is_fenced, &mut notes).await?;
+        let await_groups = |reset_wait| {
+            groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline, reset_wait)
+        };
         if !self.options.without_groups {
-            notes.extend(
-                groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline).await?,
-            );
+            // The cut-over continues if that wait ends without a reset, and needs time for its other steps.
+            notes.extend(await_groups(self.deadline.remaining(clock.now()) / 2).await?);
         }
         let begun = clock.now();
         if self.options.deny_writes && mirror.forwards_produce {
@@ -331,7 +333,7 @@ impl<'a> Cutover<'a> {
                 .zip(before)
                 .is_some_and(|(now, before)| !now.written_since(&before).is_empty());
             if has_changed && !self.options.without_groups {
-                groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline).await?;
+                await_groups(Duration::ZERO).await?;
             }
         }
         self.producers = producers;
@@ -523,7 +525,7 @@ async fn reached(
         if !deadline.pause(clock, clock.now() - begun).await {
             let obstacle = known.copies.get(open).map_or("", |copy| copy.obstacle.as_str());
             let why = if obstacle.is_empty() {
-                "check whether the mirror is paused or the leader is down"
+                "check whether the mirror is paused or the leader is down, or raise --timeout"
             } else {
                 obstacle
             };

@@ -19,17 +19,21 @@ const UNASSIGNED_EPOCH: i32 = 1;
 
 /// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
 /// already or are ahead here, and on group settings that are missing here.
+///
+/// A group that is ahead here may have been reset at the source. The mirror gets `reset_wait` to copy that.
 pub(super) async fn await_copied(
     client: &Client,
     source: &Client,
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
     deadline: &Deadline,
+    reset_wait: Duration,
 ) -> Result<Vec<String>, AdminError> {
     let mut open = all_groups(source).await?;
     open.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
     let deadline = deadline.at_most(GROUPS_WITHIN, clock.now());
+    let reset_deadline = deadline.at_most(reset_wait, clock.now());
     let mut notes = groups::settings::missing_here(client, source, &open).await;
     notes.extend(note_deleted(client, &open, mirror, topics).await?);
     loop {
@@ -63,6 +67,7 @@ pub(super) async fn await_copied(
             }
             open.push(listed);
         }
+        let deadline = if behind.is_empty() { reset_deadline } else { deadline };
         if open.is_empty() || !deadline.pause(clock, clock.now() - begun).await {
             notes.extend(ahead);
             return behind.into_iter().next().map_or(Ok(notes), Err);

@@ -1,5 +1,7 @@
 //! A mirror copies topics that change in every way, while nodes and the link fail. They live on after the cut-over.
 
+use admin::AdminError;
+use admin::groups::offsets;
 use admin::mirrors::cutover::{self, Options};
 use admin::wait_limit::WaitLimit;
 use metadata::ResourceType;
@@ -44,20 +46,24 @@ impl Sites {
         }
     }
 
+    fn try_cut_over(&self) -> Result<cutover::Outcome, AdminError> {
+        let (client, source) = (self.admin(1), Some(self.admin(0)));
+        // A copy keeps its replicas when those of its source change.
+        let options = Options {
+            name: MIRROR.to_owned(),
+            source,
+            still_seconds: Some(1),
+            accepts_differences: true,
+            ..Options::default()
+        };
+        let limit = WaitLimit { timeout: Some(20 * SECOND) };
+        self.run(async move { Box::pin(cutover::run(&client, limit, options)).await })
+    }
+
     fn cut_over(&self) {
         let mut errors = Vec::new();
         while errors.len() < ATTEMPTS_MAX {
-            let (client, source) = (self.admin(1), Some(self.admin(0)));
-            // A copy keeps its replicas when those of its source change.
-            let options = Options {
-                name: MIRROR.to_owned(),
-                source,
-                still_seconds: Some(1),
-                accepts_differences: true,
-                ..Options::default()
-            };
-            let limit = WaitLimit { timeout: Some(20 * SECOND) };
-            match self.run(async move { Box::pin(cutover::run(&client, limit, options)).await }) {
+            match self.try_cut_over() {
                 Ok(_) => return self.ledger().findings.count(CUT_OVER),
                 Err(error) => errors.push(error.to_string()),
             }
@@ -127,6 +133,28 @@ fn migrate(sites: Sites) -> Outcome {
 #[test]
 fn sim_a_migration_keeps_what_the_source_has_promised() {
     seeds::check(migration, 16, &[CUT_OVER], 1);
+}
+
+#[test]
+fn a_group_that_is_ahead_of_its_source_leaves_the_cut_over_time_to_finish() {
+    const TOPIC: &str = "numbers";
+    let sites = Sites::start_apart(1, Sites::layout(), Broken::default());
+    let commit = |site: usize, offset: i64| {
+        let client = sites.admin(site);
+        let position = offsets::plain([((TOPIC.into(), 0), offset)].into());
+        sites.run(async move {
+            offsets::commit(&client, "g", &position, &client.topic_names().await.unwrap()).await.unwrap();
+        });
+    };
+    sites.create_topic(TOPIC, 1);
+    sites.put(0, TOPIC, 0).unwrap();
+    commit(0, 0);
+    sites.create_mirror();
+    sites.pass(15 * SECOND);
+    commit(1, 1);
+    let notes = sites.try_cut_over().unwrap().notes;
+    let warning = "group g has offset 1 of numbers-0 here, but 0 at the source";
+    assert!(notes.iter().any(|note| note.starts_with(warning)), "{notes:?}");
 }
 
 /// With this seed, a cut link delays a response until the source has removed a later tombstone.

@@ -34,7 +34,7 @@ impl Sites {
     }
 
     /// Writes a record whose value is its sequence number, and returns its offset.
-    fn put(&self, site: usize, topic: &'static str, base_sequence: i32) -> Result<i64, ErrorCode> {
+    pub(super) fn put(&self, site: usize, topic: &'static str, base_sequence: i32) -> Result<i64, ErrorCode> {
         let options = BatchOptions {
             producer_id: ProducerId(7),
             producer_epoch: 0,
