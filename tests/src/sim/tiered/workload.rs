@@ -271,7 +271,7 @@ impl Workload {
             let offset = {
                 let mut ledger = self.ledger();
                 let log = ledger.log(place);
-                // A follower that restarts at the log start cannot recognize the retry of an earlier record, as in Kafka.
+                // A follower that restarts at the log start cannot recognize the retry of an earlier record.
                 let settled = log.acknowledged.iter().rfind(|(_, value)| value.starts_with("i-"));
                 let end = log.end().min(settled.map_or(0, |(offset, _)| offset + 1));
                 let offset = (end - client.below(150) as i64).max(0);
