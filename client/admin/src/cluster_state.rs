@@ -9,7 +9,7 @@ use protocol::messages::list_partition_reassignments_response::OngoingPartitionR
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    ListPartitionReassignmentsRequest, MetadataRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 use protocol::{CollectMap, ErrorCode, Str};
 use wire::client::NamedPartition;
@@ -309,6 +309,11 @@ pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, Admi
 /// The registered brokers that are down or still starting. Metadata responses omit them.
 pub async fn fenced_brokers(client: &Client) -> Result<Vec<i32>, AdminError> {
     Ok(brokers(client).await?.into_iter().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| id).collect())
+}
+
+/// The most replicas that a new partition can have. Brokers that are down count, unless the cluster cannot list them.
+pub async fn broker_count(client: &Client, metadata: &MetadataResponse) -> usize {
+    brokers(client).await.map_or(metadata.brokers.len(), |registered| registered.len())
 }
 
 /// All running reassignments in the cluster.

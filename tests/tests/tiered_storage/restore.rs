@@ -462,6 +462,21 @@ fn lose_a_cluster(bucket: &Path) -> (Vec<Value>, BTreeMap<PathBuf, u64>) {
 }
 
 #[test]
+fn a_broker_that_is_down_during_a_restore_gets_its_replicas() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (records, _) = lose_a_cluster(bucket.path());
+    let mut site = Site::start(3, bucket.path(), &[OTHER_CLUSTER_ID, "offsets.topic.replication.factor=3"]);
+    site.nodes[2].stop();
+    LONG_WAIT.until("the broker is fenced", || site.weir("cluster describe").contains(" true "));
+    site.weir("cluster restore");
+    assert_eq!(site.records("t", "-p 0"), records[..3]);
+    site.nodes[2].launch();
+    site.weir("broker wait 3");
+    let topics = site.cli.rows("topic list", &["topic", "replication_factor"]);
+    assert_eq!(topics, json!([["plain", 1], ["t", 3]]));
+}
+
+#[test]
 fn a_cluster_with_the_id_of_a_lost_one_deletes_nothing_and_restores_it() {
     let bucket = tempfile::tempdir().unwrap();
     let (records, objects) = lose_a_cluster(bucket.path());

@@ -99,7 +99,7 @@ impl Destination {
         {
             return Err(tiered::RemoteError::WrongStore(bucket.location()).to_string());
         }
-        let brokers = metadata.brokers.len();
+        let brokers = admin::cluster_state::broker_count(client, &metadata).await;
         Ok(Destination {
             client: client.clone(),
             wait_limit,

@@ -37,7 +37,8 @@ pub(super) async fn ensure(
     if metadata.topics.iter().any(|topic| topic.name.as_deref() == Some(name)) {
         return Ok(());
     }
-    let replicas = replicas.min(i16::try_from(metadata.brokers.len()).unwrap_or(i16::MAX));
+    let brokers = admin::cluster_state::broker_count(client, &metadata).await;
+    let replicas = replicas.min(i16::try_from(brokers).unwrap_or(i16::MAX));
     let topic = creatable(name, partitions, replicas, [("cleanup.policy", "compact")]);
     let response = client.call_controller(&create_request(client, vec![topic])).await?;
     // Another process may have created the topic in the meantime.

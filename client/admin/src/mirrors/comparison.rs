@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::configs::{self, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind};
 use crate::error::check;
 use crate::offsets::{EARLIEST, LATEST};
-use crate::{AdminError, ErrorKind, acls, groups, quotas, users};
+use crate::{AdminError, ErrorKind, acls, cluster_state, groups, quotas, users};
 
 /// A new mirror copies the ACLs within this time after its topics.
 pub const SETTLED_WITHIN: Duration = Duration::from_secs(2);
@@ -105,7 +105,8 @@ async fn expired_before(source: &Client, there: &Description, topic: &Str, index
 /// Fails only if the cluster does not respond. What the user may not read is unknown.
 pub async fn describe(client: &Client, scope: Scope<'_>) -> Result<Description, AdminError> {
     let metadata = client.metadata(None).await?;
-    let mut found = Description { brokers: metadata.brokers.len(), ..Description::default() };
+    let brokers = cluster_state::broker_count(client, &metadata).await;
+    let mut found = Description { brokers, ..Description::default() };
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());
     for topic in &metadata.topics {
         let Some(name) = topic.name.as_ref().and_then(|name| scope.topics.get(name)) else { continue };
