@@ -3,6 +3,7 @@
 use futures_util::future::try_join;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::Str;
+use protocol::batch::Batch;
 use wire::client::{Cluster, ClusterError, NamedPartition};
 
 use super::offsets;
@@ -23,7 +24,9 @@ pub(super) async fn differences(
     let compare = async |key: &NamedPartition, end: i64| {
         let at = match end > there[key] {
             true => Some(there[key]),
-            false => replaced_before(&source.cluster, &client.cluster, key, end).await?,
+            false => last_batches(&source.cluster, &client.cluster, key, end)
+                .await?
+                .and_then(|(there, here)| Some(there.first_different_record(&here)?.0)),
         };
         Ok::<_, AdminError>(at.map(|at| (key.0.clone(), format!("{}-{} at offset {at}", key.0, key.1))))
     };
@@ -34,18 +37,18 @@ pub(super) async fn differences(
     Ok(topics.into_iter().next().map(|topic| (topic, why)))
 }
 
-/// Compares the last batch before `end`. Returns an offset at which the source has another record than the copy.
-pub async fn replaced_before(
+/// The batches of the source and of the copy that contain the offset before `end`, or that follow it after a compaction.
+/// None if either has no such batch.
+pub async fn last_batches(
     source: &Cluster,
     copy: &Cluster,
     (topic, index): &NamedPartition,
     end: i64,
-) -> Result<Option<i64>, ClusterError> {
+) -> Result<Option<(Batch, Batch)>, ClusterError> {
     if end <= 0 {
         return Ok(None);
     }
-    let last_batches =
-        try_join(copy.batch_at(topic, *index, end - 1), source.batch_at(topic, *index, end - 1));
-    let (here, there) = Box::pin(last_batches).await?;
-    Ok(here.zip(there).and_then(|(here, there)| there.first_different_record(&here)).map(|at| at.0))
+    let both = try_join(source.batch_at(topic, *index, end - 1), copy.batch_at(topic, *index, end - 1));
+    let (there, here) = Box::pin(both).await?;
+    Ok(there.zip(here))
 }

@@ -52,7 +52,8 @@ fn a_source_that_was_compacted_in_the_past_is_verified_by_key() {
     let from = source_file(source.dir.path(), &there);
     weir(&here, &format!("mirror create m --from {from} --topics table --set sync.topic.configs=false"))
         .out();
-    let verify = format!("mirror verify m --from {from} --wait");
+    let verify =
+        format!("mirror verify m --from {from} --wait --resume {}/verified", node.dir.path().display());
     weir(&here, &verify).out();
     weir(&there, "config set topic table cleanup.policy=compact").out();
     WAIT.until("the source has removed the old values", || {
@@ -60,7 +61,8 @@ fn a_source_that_was_compacted_in_the_past_is_verified_by_key() {
         !weir(&there, "consume table --from earliest --exit-at-end").out().contains("old")
     });
     weir(&there, "config set topic table cleanup.policy=delete").out();
-    weir(&here, &verify).out();
+    // The last compared batch is gone, so nothing shows that the source still has the same log.
+    assert_eq!(Cli(here.clone()).rows(&verify, &["from", "equal"]), serde_json::json!([[0, true]]));
     assert!(weir(&here, "consume table --from earliest --exit-at-end").out().contains("old"));
 }
 

@@ -66,7 +66,7 @@ impl Keys {
         for offset in offsets {
             let (one, other) = (there.get(&offset), here.get(&offset));
             if let (Some(one), Some(other)) = (one, other) {
-                if (&one.key, &one.value) != (&other.key, &other.value) {
+                if content(one) != content(other) {
                     return Ok(Some(offset));
                 }
                 self.forget(one);
@@ -121,6 +121,11 @@ impl Keys {
     }
 }
 
+/// What a consumer sees of a record. Compaction changes none of it.
+fn content(record: &Record) -> impl PartialEq {
+    (record.timestamp, &record.key, &record.value, &record.headers)
+}
+
 /// The records of a batch by offset. Empty for a control batch.
 fn records(batch: Option<&Batch>) -> Result<BTreeMap<i64, Record>, String> {
     let Some(batch) = batch.filter(|batch| !batch.header.is_control()) else { return Ok(BTreeMap::new()) };
@@ -132,7 +137,7 @@ fn records(batch: Option<&Batch>) -> Result<BTreeMap<i64, Record>, String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::{BatchBuilder, BatchOptions};
+    use protocol::batch::{BatchBuilder, BatchOptions, RecordHeader};
     use protocol::ids::Offset;
 
     use super::*;
@@ -161,6 +166,19 @@ mod tests {
         // A later record at the source is on its way.
         keys.superseded_by(&batch(&[(9, "k1", Some("c"))])).expect("readable");
         assert_eq!((keys.difference(), keys.have_differences()), (None, false));
+    }
+
+    #[test]
+    fn another_timestamp_or_header_is_a_difference() {
+        let with = |timestamp_ms, header: &'static str| {
+            let mut batch = BatchBuilder::new(BatchOptions::default());
+            let header = RecordHeader { key: "h".into(), value: Some(header.into()) };
+            batch.append(timestamp_ms, Some(b"k"), Some(b"v"), &[header]);
+            batch.finish()
+        };
+        for (other, expected) in [(with(7, "a"), None), (with(8, "a"), Some(0)), (with(7, "b"), Some(0))] {
+            assert_eq!(Keys::default().take(Some(&with(7, "a")), Some(&other)), Ok(expected));
+        }
     }
 
     #[test]

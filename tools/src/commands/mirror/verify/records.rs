@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ::client::consumer::Aborted;
 use admin::client::to_message;
-use admin::mirrors::last_records::replaced_before;
+use admin::mirrors::last_records::last_batches;
 use admin::offsets::{EARLIEST, LATEST};
 use futures_util::future::try_join;
 use protocol::batch::{Batch, BatchHeader, batches};
@@ -161,10 +161,11 @@ async fn compare_from(
 ) -> Result<Compared, String> {
     let source_end = offset(source, key, LATEST).await?;
     let to = source_end.min(offset(copy, key, LATEST).await?);
-    // A log that was truncated or restored since is compared from the beginning.
-    let has_changed = before.next > to
-        || replaced_before(source, copy, key, before.next).await.map_err(to_message)?.is_some();
-    let before = if has_changed { Verified::default() } else { before };
+    // A log that was truncated, restored or compacted since is compared from the beginning.
+    let last = last_batches(source, copy, key, before.next).await.map_err(to_message)?;
+    let is_deleted = before.next <= source_start.max(copy_start);
+    let is_unchanged = is_deleted || last.is_some_and(|(there, here)| there.header == here.header);
+    let before = if is_unchanged && before.next <= to { before } else { Verified::default() };
     let from = source_start.max(copy_start).max(before.next);
     let only_in_copy = Some(copy_start..source_start.min(to)).filter(|offsets| !offsets.is_empty());
     let side = |cluster, from, to| Side { cluster, key, next: from, to, read: VecDeque::new() };
