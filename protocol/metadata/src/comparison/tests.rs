@@ -74,6 +74,23 @@ fn a_copy_may_lack_expired_records_and_the_replicas_for_which_it_has_no_brokers(
 }
 
 #[test]
+fn each_group_that_is_ahead_is_named() {
+    let with_groups = |offsets: [&str; 4]| {
+        let groups = ["a", "b", "c", "d"].into_iter().zip(offsets);
+        groups.fold(cluster(), |it, (group, offset)| with(it, (Kind::GroupOffset, group, "t-0"), offset))
+    };
+    let found = Comparison::of(&with_groups(["9"; 4]), &with_groups(["8", "10", "7", "11"]));
+    assert_eq!(
+        found.notes(Sides::MIRROR),
+        [
+            "the offset of group a in t-0 is 9 at the source and 8 here (and 1 more like it)",
+            "the offset of group b in t-0 is 9 at the source and 10 here",
+            "the offset of group d in t-0 is 9 at the source and 11 here",
+        ]
+    );
+}
+
+#[test]
 fn a_table_that_was_not_read_is_unknown() {
     let mut source = cluster();
     source.insert(Kind::GroupOffset, "", Err(Unreadable("denied".to_owned())));

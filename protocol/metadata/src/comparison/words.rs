@@ -62,6 +62,8 @@ fn sentences<'a>(differences: impl Iterator<Item = &'a Difference>, sides: Sides
         let detail = match it.kind {
             // Each topic that is missing gets its own sentence.
             Kind::Topic if it.name == PARTITIONS => Some((&it.owner, None, None)),
+            // So does each group that may skip records.
+            Kind::GroupOffset if it.is_ahead() => Some((&it.owner, None, None)),
             Kind::Topic | Kind::TopicSetting | Kind::BrokerSetting | Kind::Listener => {
                 Some((&it.name, it.source.as_ref(), it.copy.as_ref()))
             }
@@ -73,6 +75,11 @@ fn sentences<'a>(differences: impl Iterator<Item = &'a Difference>, sides: Sides
 }
 
 impl Difference {
+    fn is_ahead(&self) -> bool {
+        let number = |value: &Option<Str>| value.as_ref()?.parse::<i64>().ok();
+        number(&self.source).is_some_and(|there| number(&self.copy) > Some(there))
+    }
+
     pub fn describe(&self, sides: Sides) -> String {
         let Difference { owner, name, .. } = self;
         let subject = match self.kind {
