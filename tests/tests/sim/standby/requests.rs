@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use admin::groups::offsets;
 use admin::mirrors::drill::different_settings;
+use admin::mirrors::pair::failover;
 use admin::mirrors::saved::{self, Status};
+use admin::wait_limit::WaitLimit;
 use client::consumer::data_batches;
 use client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions};
 use host::sim::CrashKind;
@@ -240,6 +242,18 @@ fn a_cut_saves_the_later_transactions_and_moves_groups_back() {
     let client = sites.admin(1);
     let committed = sites.run(async move { offsets::committed(&client, "g").await }).unwrap();
     assert_eq!(Vec::from_iter(committed.into_values()), [3]);
+}
+
+#[test]
+fn a_repeated_fail_over_reports_the_loss_again() {
+    let sites = Sites::start_quiet();
+    sites.lose_primary(Disaster::PowerLoss);
+    let begin = Change::of(&sites.states()[1], Step::BeginPromotion { point_ms: None, cuts: false });
+    reply_in(&sites.call_at(sites.address(1), 0, Call::Change(Box::new(begin)).request())).unwrap();
+    let (client, options) = (sites.admin(1), sites.options.clone());
+    let limit = WaitLimit { timeout: None };
+    let notes = sites.run(async move { Box::pin(failover(&client, limit, &options)).await }).unwrap().notes;
+    assert!(notes.iter().any(|note| note.starts_with("known loss")), "{notes:?}");
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub async fn failover(
         return end_wait(here, &own, options).await;
     }
     let progress = here.progress(&own, &deadline).await?;
-    let mut notes = Vec::new();
+    let mut notes;
     if own.phase != Phase::Promoting {
         let partner = Side::partner(client).status().await;
         notes = objections(&own, &partner, &progress);
@@ -46,9 +46,12 @@ pub async fn failover(
         let uncopied = source.map(|source| progress.uncopied(&source)).unwrap_or_default();
         notes.extend(Box::pin(loss::known_loss(client, &own.mirror, uncopied)).await?);
         own = Box::pin(begin(here, own, &progress, options)).await?;
-    } else if own.cuts != options.whole_transactions {
-        let word = if own.cuts { "with" } else { "without" };
-        notes.push(format!("this continues a fail-over that was started {word} --whole-transactions"));
+    } else {
+        notes = Box::pin(loss::known_loss(client, &own.mirror, loss::Uncopied::new())).await?;
+        if own.cuts != options.whole_transactions {
+            let word = if own.cuts { "with" } else { "without" };
+            notes.push(format!("this continues a fail-over that was started {word} --whole-transactions"));
+        }
     }
     if !options.executes {
         let copies = progress.copies();
