@@ -224,3 +224,21 @@ fn a_cut_over_names_deleted_groups_and_a_rollback_does_not_rewind_a_group_that_h
     here.run(&format!("mirror rollback old --from {from}")).out();
     assert_eq!(there.rows("group describe stayed", &["current_offset"]), serde_json::json!([[4], [4]]));
 }
+
+#[test]
+fn the_dry_run_of_a_rollback_refuses_a_source_with_newer_records_as_the_rollback_does() {
+    let (source, node) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(node.bootstrap()));
+    let from = source_file(source.dir.path(), &there.0);
+    produce(&there.0, "t", 0..10, &[]);
+    here.run(&format!("mirror create old --from {from} --topics t")).out();
+    here.run(&format!("mirror cutover old --from {from} --still 1")).out();
+    produce(&here.0, "t", 10..12, &[]);
+    let rollback = format!("mirror rollback old --from {from}");
+    assert_eq!(weir_json(&here.0, &format!("{rollback} --dry-run"))["topics"][0]["carried"], 2);
+    for (values, why) in [(20..21, "a different record at offset 10"), (21..23, "that this cluster lacks")] {
+        produce(&there.0, "t", values, &[]);
+        here.assert_fails(&format!("{rollback} --dry-run"), why);
+        here.assert_fails(&rollback, why);
+    }
+}

@@ -65,26 +65,8 @@ impl<'a> Carrier<'a> {
         producer: &'a Producer,
         deadline: &Deadline,
     ) -> Result<Carrier<'a>, String> {
-        let (name, there) = (format!("{}-{}", key.0, key.1), &source.cluster);
         await_old_transactions(here, source, key, deadline).await?;
-        let (start, end) = (offset(here, key, EARLIEST).await?, offset(here, key, LATEST).await?);
-        let (source_start, sent) = (offset(there, key, EARLIEST).await?, offset(there, key, LATEST).await?);
-        if sent > end {
-            return Err(format!(
-                "{name} has records from offset {end} at the source that this cluster lacks: a producer is writing to the source"
-            ));
-        }
-        if sent < start {
-            return Err(format!(
-                "{name} cannot be rolled back: offsets {sent} to {} were deleted in this cluster, and the source does not have them",
-                start - 1
-            ));
-        }
-        if let Some(offset) = last_difference(here, there, key, start.max(source_start)..sent).await? {
-            return Err(format!(
-                "{name} has a different record at offset {offset} at the source: a producer has written to the source since the cutover"
-            ));
-        }
+        let sent = common_end(here, &source.cluster, key).await?;
         let (packer, hidden) = (Packer::new(sent), Packer::new(sent));
         Ok(Carrier { here, source, key, producer, sent, read: sent, packer, hidden, aborting: None })
     }
@@ -234,6 +216,30 @@ impl<'a> Carrier<'a> {
     fn unreadable(&self, error: &protocol::batch::BatchError) -> String {
         format!("cannot read {}-{} in this cluster: {error}", self.key.0, self.key.1)
     }
+}
+
+/// The end offset of the source. Fails if the local log does not continue there.
+pub(super) async fn common_end(here: &Cluster, there: &Cluster, key: &NamedPartition) -> Result<i64, String> {
+    let name = format!("{}-{}", key.0, key.1);
+    let (start, end) = (offset(here, key, EARLIEST).await?, offset(here, key, LATEST).await?);
+    let (source_start, sent) = (offset(there, key, EARLIEST).await?, offset(there, key, LATEST).await?);
+    if sent > end {
+        return Err(format!(
+            "{name} has records from offset {end} at the source that this cluster lacks: a producer is writing to the source"
+        ));
+    }
+    if sent < start {
+        return Err(format!(
+            "{name} cannot be rolled back: offsets {sent} to {} were deleted in this cluster, and the source does not have them",
+            start - 1
+        ));
+    }
+    if let Some(offset) = last_difference(here, there, key, start.max(source_start)..sent).await? {
+        return Err(format!(
+            "{name} has a different record at offset {offset} at the source: a producer has written to the source since the cutover"
+        ));
+    }
+    Ok(sent)
 }
 
 async fn offset(cluster: &Cluster, key: &NamedPartition, time: i64) -> Result<i64, String> {

@@ -21,14 +21,14 @@ use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
 use admin::wait_limit::{Deadline, WaitLimit};
 use client::producer::{Producer, ProducerOptions};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use protocol::{CollectMap, Str};
 use wire::client::NamedPartition;
 
-use super::carry::Carrier;
+use super::carry::{Carrier, common_end};
 use super::connect_source;
 use crate::cli::MirrorRollbackArgs;
 use crate::output::Output;
@@ -70,7 +70,11 @@ pub(super) async fn run(
         output
     };
     if client.is_dry_run {
-        let there = offsets(&source, &partitions).await?;
+        let mut there = BTreeMap::new();
+        for some in partitions.chunks(AT_ONCE) {
+            let ends = some.iter().map(|key| common_end(&client.cluster, &source.cluster, key));
+            there.extend(some.iter().cloned().zip(try_join_all(ends).await?));
+        }
         return Ok(with_notes(report(&topics, &there, &offsets(client, &partitions).await?, Duration::ZERO)));
     }
     // The rollback needs the write permission that the cutover denied.
