@@ -103,6 +103,8 @@ impl Divergence {
     pub(super) fn to_message(self) -> String {
         const CURE: &str = "set on.divergence=skip to continue with the source's records, or restart to copy the \
              partition again";
+        const RESET: &str = "then reset the groups that have read the former records in this cluster, or they skip \
+             the new ones";
         match self {
             Divergence::BeginsLater { start } => format!("the source begins at {start}"),
             Divergence::Overtaken { from, start } => format!(
@@ -111,16 +113,16 @@ impl Divergence {
             ),
             Divergence::Cut { end, here } => format!(
                 "the source has lost offsets {end} to {}, which were already copied (an unclean \
-                 election or a restore); {CURE}",
+                 election or a restore); {CURE}; {RESET}",
                 here.0 - 1
             ),
             Divergence::Unrelated { here, last_epoch } => format!(
                 "the source does not know leader epoch {last_epoch} of the copied record before \
-                 offset {here}, so it has a different log; set on.divergence=restart to copy that log"
+                 offset {here}, so it has a different log; set on.divergence=restart to copy that log; {RESET}"
             ),
             Divergence::Replaced { at } => format!(
                 "the source has another record at offset {at} than the copy, for example because it was restored \
-                 from a snapshot; set on.divergence=restart to copy its log again"
+                 from a snapshot; set on.divergence=restart to copy its log again; {RESET}"
             ),
             Divergence::Outdated { here } => format!(
                 "the copy lacked offset {here} for longer than delete.retention.ms, and the source has compacted the topic since: it is copied \
@@ -159,6 +161,16 @@ mod tests {
         assert_eq!(unrelated.remedy(OnDivergence::Restart, Offset(7)), Ok(Remedy::RestartAt(Offset(7))));
         let outdated = Divergence::Outdated { here: Offset(300) };
         assert_eq!(outdated.remedy(OnDivergence::Fail, Offset(0)), Ok(Remedy::CopyAgainFrom(Offset(0))));
+    }
+
+    #[test]
+    fn the_advice_names_groups_if_the_source_reuses_offsets() {
+        let (end, here) = (Offset(10), Offset(20));
+        let names_groups = |divergence: Divergence| divergence.to_message().contains("reset the groups");
+        assert!(names_groups(Divergence::Cut { end, here }));
+        assert!(names_groups(Divergence::Unrelated { here, last_epoch: 1 }));
+        assert!(names_groups(Divergence::Replaced { at: end }));
+        assert!(!names_groups(Divergence::Overtaken { from: end, start: here }));
     }
 
     #[test]

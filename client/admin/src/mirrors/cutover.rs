@@ -237,6 +237,14 @@ impl<'a> Cutover<'a> {
             let there = offsets(source, &self.partitions).await?;
             let left = there.iter().map(|(key, end)| (end - ends[key]).max(0)).fold(0, i64::saturating_add);
             self.notes.push(format!("the source has {left} record(s) that are not copied yet"));
+            let now = self.deadline.at_most(Duration::ZERO, self.client.host.clock().now());
+            match self.await_groups(&now, Duration::ZERO).await {
+                Ok(notes) => self.notes.extend(notes),
+                Err(error) if error.kind() == ErrorKind::TimedOut => {
+                    self.notes.push(format!("the cut-over would wait, because {error}"));
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(Outcome { waited_ms: 0, topics: self.topics, ends, notes: self.notes })
     }
@@ -307,13 +315,9 @@ impl<'a> Cutover<'a> {
         let mut notes = Vec::new();
         let is_fenced = self.options.deny_writes && !mirror.forwards_produce;
         let mut producers = self.settle(source, is_fenced, &mut notes).await?;
-        let await_groups = |reset_wait| {
-            groups::await_copied(self.client, source, mirror, &self.topics, &self.deadline, reset_wait)
-        };
-        if !self.options.without_groups {
-            // The cut-over continues if that wait ends without a reset, and needs time for its other steps.
-            notes.extend(await_groups(self.deadline.remaining(clock.now()) / 2).await?);
-        }
+        // The cut-over continues if that wait ends without a reset, and needs time for its other steps.
+        let reset_wait = self.deadline.remaining(clock.now()) / 2;
+        notes.extend(self.await_groups(&self.deadline, reset_wait).await?);
         let begun = clock.now();
         if self.options.deny_writes && mirror.forwards_produce {
             // Hold local producers first, because the fence would also deny their forwarded records.
@@ -332,13 +336,26 @@ impl<'a> Cutover<'a> {
                 .as_ref()
                 .zip(before)
                 .is_some_and(|(now, before)| !now.written_since(&before).is_empty());
-            if has_changed && !self.options.without_groups {
-                await_groups(Duration::ZERO).await?;
+            if has_changed {
+                self.await_groups(&self.deadline, Duration::ZERO).await?;
             }
         }
         self.producers = producers;
         self.notes.extend(notes);
         Ok(begun)
+    }
+
+    async fn await_groups(
+        &self,
+        deadline: &Deadline,
+        reset_wait: Duration,
+    ) -> Result<Vec<String>, AdminError> {
+        match self.source.as_ref().filter(|_| !self.options.without_groups) {
+            Some((source, mirror)) => {
+                groups::await_copied(self.client, source, mirror, &self.topics, deadline, reset_wait).await
+            }
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Waits until the source has completed the transactions that are ending, and their markers are copied. The ACL of
@@ -443,7 +460,9 @@ impl<'a> Cutover<'a> {
 
 /// The error for a copy that cannot continue the log of its source.
 fn cannot_catch_up(topic: &Str, why: String) -> AdminError {
-    let advice = format!("; delete the copy, or keep it with --source-is-lost --topic {topic}");
+    let advice = format!(
+        "; delete the copy, or keep it with --source-is-lost --topic {topic} and check the offsets of its groups"
+    );
     AdminError::new(ErrorKind::Conflict, why).about(format!("topic {topic}")).with_advice(&advice)
 }
 

@@ -168,7 +168,8 @@ impl GroupDifference {
         let here = if here < 0 { "none".to_owned() } else { here.to_string() };
         let message = format!(
             "group {group} has committed offset {there} of {topic}-{partition} at the source, but the copy \
-             has {here}: unless a client has committed that here, check the broker logs of this cluster"
+             has {here}: unless a client has committed that here or the log ends there, check the broker logs of \
+             this cluster"
         );
         AdminError::new(ErrorKind::TimedOut, message).about(format!("group {group}")).with_advice(
             "; make them equal with `weir group reset-offsets`, or use --without-groups to cut over without \

@@ -7,6 +7,7 @@ use metadata::mirrors::{STALE_AFTER_MS, excluding};
 use protocol::Str;
 use wire::client::NamedPartition;
 
+use super::transactions::some_of;
 use super::{Known, ends, known, left_out, settings_of};
 use crate::AdminError;
 use crate::client::Client;
@@ -97,6 +98,17 @@ pub(super) async fn of_partitions(
         None => "more may be lost, because it is unknown when the copies were last complete".to_owned(),
     };
     notes.push(format!("known loss: {total} record(s) in {} partition(s); {more}", notes.len()));
+    let has_diverged =
+        |key: &&NamedPartition| known.copies.get(*key).is_some_and(|it| *it.state == *"diverged");
+    let diverged: Vec<_> =
+        partitions.iter().filter(has_diverged).map(|(topic, index)| format!("{topic}-{index}")).collect();
+    if !diverged.is_empty() {
+        notes.push(format!(
+            "these partitions have diverged from the source, so their loss is unknown: {}. Check their groups, \
+             whose offsets may count records that only the source has",
+            some_of(diverged)
+        ));
+    }
     notes.extend(known.statuses.get(name).into_iter().flat_map(|statuses| left_out(statuses)));
     notes
 }

@@ -113,7 +113,11 @@ fn a_source_from_a_disk_snapshot_stops_the_mirror_and_the_cut_over() {
     // A truncation cannot help, so it does not happen.
     here.run("config set mirror m on.divergence=skip").out();
     await_state(&here.0, "shorter", "diverged", "the source has another record at offset 1");
-    here.run("mirror cutover m --source-is-lost --topic shorter").out();
+    let kept = here.run("mirror cutover m --source-is-lost --topic shorter");
+    assert!(
+        kept.code == 0 && kept.err.contains("their loss is unknown: shorter-0. Check their groups"),
+        "{kept:?}"
+    );
     assert_eq!(here.run("consume shorter --from earliest --exit-at-end").out().lines().count(), 20);
     here.run("topic delete as-long").out();
     here.run("config set mirror m on.divergence=restart").out();

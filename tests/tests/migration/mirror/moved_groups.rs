@@ -153,11 +153,13 @@ fn a_reset_at_the_source_is_copied_after_a_pause_and_a_restart() {
     reset(4);
     node.launch();
     await_offset(&node, 4);
-    let cutover = format!("mirror cutover m --from {from} --still 1 --timeout 5");
-    let refused = weir(&here, &cutover);
+    let cutover = format!("mirror cutover m --from {from} --still 1");
+    let preview = weir(&here, &format!("{cutover} --dry-run"));
+    assert!(preview.code == 0 && preview.err.contains("would wait, because group replays"), "{preview:?}");
+    let refused = weir(&here, &format!("{cutover} --timeout 5"));
     assert!(refused.code != 0 && refused.err.contains("the copy has 3: unless a client"), "{refused:?}");
     commit(&there, "replays", 3);
-    let cutover = weir(&here, &cutover);
+    let cutover = weir(&here, &format!("{cutover} --timeout 20"));
     let warning = "group moved has offset 15 of orders-0 here, but 5 at the source";
     assert!(cutover.code == 0 && cutover.err.contains(warning), "{cutover:?}");
 }
