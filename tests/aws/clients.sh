@@ -18,7 +18,7 @@ javascript npm @aws-sdk/client-kinesis@3.1196.0 aws-msk-iam-sasl-signer-js@1.0.3
 sdk maven software.amazon.awssdk:kinesis:2.61.10 $slf4j
 iam maven software.amazon.msk:aws-msk-iam-auth:2.4.0 org.apache.kafka:kafka-clients:4.4.0 $slf4j"
 long="$short
-dynamodb maven com.amazonaws:DynamoDBLocal:2.6.1
+dynamodb pip moto[dynamodb]==5.2.7 flask==3.1.3 flask-cors==6.1.0
 pyarrow pip pyarrow==27.0.0
 kcl maven software.amazon.kinesis:amazon-kinesis-client:3.5.1 org.slf4j:slf4j-simple:2.0.17
 kpl maven software.amazon.kinesis:amazon-kinesis-producer:1.1.1 org.slf4j:slf4j-simple:2.0.17

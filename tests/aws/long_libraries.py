@@ -25,13 +25,10 @@ def java_env(cluster):
 
 
 @contextlib.contextmanager
-def dynamodb_local() -> Iterator[dict[str, str]]:
+def dynamodb_mock() -> Iterator[dict[str, str]]:
     """Yields the environment of its clients."""
     port = next(ports)
-    libraries = CLIENTS / "dynamodb/libs"
-    command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", f"-Dsqlite4java.library.path={libraries}",
-               "-cp", libraries / "*", "com.amazonaws.services.dynamodbv2.local.main.ServerRunner",
-               "-sharedDb", "-disableTelemetry", "-dbPath", new_directory("leases"), "-port", port]
+    command = [CLIENTS / "dynamodb/bin/python", "-m", "moto.server", "--host", "127.0.0.1", "--port", port]
     with Process("dynamodb", command) as server:
         server.wait_for("its port", lambda: is_listening(port), timeout_s=LIBRARY_TIMEOUT_S)
         yield {"AWS_ENDPOINT_URL_DYNAMODB": f"http://127.0.0.1:{port}"}
@@ -39,7 +36,7 @@ def dynamodb_local() -> Iterator[dict[str, str]]:
 
 @contextlib.contextmanager
 def kcl(cluster, stream, mode, workers):
-    with dynamodb_local() as leases:
+    with dynamodb_mock() as leases:
         with Process("kcl", java("kcl", "Kcl.java", stream.name, mode, workers), java_env(cluster) | leases) as process:
             yield process
 
@@ -83,7 +80,7 @@ class Kcl(Test):
         cluster = self.enterContext(Cluster())
         stream = Stream.create(cluster.client("kinesis"), 4)
         writer = NumberedWriter(stream)
-        env = cluster.env() | self.enterContext(dynamodb_local())
+        env = cluster.env() | self.enterContext(dynamodb_mock())
         command = java("kcl", "Kcl.java", stream.name, "polling", 1)
         writer.write()
         oldest = writer.missing([])
