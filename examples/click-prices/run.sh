@@ -13,7 +13,7 @@ use_python
 ../../tests/frameworks/engines.sh install spark
 software postgres > /dev/null
 debezium=$(install_jars debezium io.debezium:debezium-connector-postgres:3.7.1.Final)
-spark_jars=$(install_jars spark-avro-jdbc org.apache.spark:spark-avro_2.13:4.1.1 org.postgresql:postgresql:42.7.13)
+spark_jars=$(install_jars spark-avro-jdbc org.apache.spark:spark-avro_2.13:4.1.4 org.postgresql:postgresql:42.7.13)
 [ "${1:-}" != --only-install ] || exit 0
 for offset in 3 4; do require_free "$(address 0 "$offset")"; done
 start_cluster
