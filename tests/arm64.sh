@@ -82,7 +82,7 @@ test_crates() {
   programs=$($cross cargo test -p protocol -p storage -p tiered -p controller -p schemas -p tools --lib --test batch --test codec \
     --no-run --message-format=json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')
   while read -r name directory filter; do
-    env -C "$directory" PROPTEST_RNG_SEED=1 PROPTEST_CASES=16 "$PWD/$cross" run "$(grep "/deps/$name-" <<< "$programs")" \
+    env -C "$directory" PROPTEST_RNG_SEED=1 PROPTEST_CASES=16 "$PWD/$cross" run "$(grep -E "/$name-[0-9a-f]+$" <<< "$programs")" \
       "$filter" "${LONG[@]/#/--skip=}" < /dev/null || status=1
   done << END
 batch protocol
