@@ -49,8 +49,11 @@ extremes: build ## store extreme values through all requests and settings with S
 transaction-search: deps ## search the transaction coordinator exhaustively, with a crash and a duplicate request
 	cargo test --release --locked -p coordinator --lib combined_faults -- --ignored --nocapture
 
-fuzz: ## cargo-fuzz on every decoder, SECONDS_PER_TARGET=60 each (needs a nightly toolchain and cargo-fuzz)
-	cd protocol && for t in $$(cargo +nightly fuzz list); do cargo +nightly fuzz run $$t -- -max_total_time=$(SECONDS_PER_TARGET) || exit 1; done
+fuzz: deps ## fuzz every decoder for SECONDS_PER_TARGET=60 (the first run installs cargo-fuzz)
+	cargo install --quiet --locked --debug --root target/cargo-fuzz cargo-fuzz@0.13.2
+	@# With RUSTC_BOOTSTRAP, the stable compiler accepts the options for AddressSanitizer.
+	set -e; cd protocol; for file in fuzz/fuzz_targets/*.rs; do \
+	  RUSTC_BOOTSTRAP=1 ../target/cargo-fuzz/bin/cargo-fuzz run "$$(basename $$file .rs)" -- -max_total_time=$(SECONDS_PER_TARGET); done
 
 faults: build test-deps ## run operations and faults on real nodes under load, for MINUTES=30 or FAULTS=n, with SEED=n (needs root)
 	FAULTS=$(FAULTS) FAULTS_MINUTES=$(or $(MINUTES),30) FAULTS_SEED=$(or $(SEED),$(shell date +%s)) $(LONG_TESTS) -E 'test(/^faults::/)' --no-capture
