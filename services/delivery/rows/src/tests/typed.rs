@@ -148,6 +148,8 @@ fn an_unusual_value_does_not_change_the_type_of_a_schema() {
 /// The name, the type in JSON and in Avro, the encoded value in each, the decoded value, and its column.
 const DEBEZIUM: &str = r#"time.Date int32 int 19782 19782 "2024-02-29" date
     time.Date int32 int -2147472692 -2147472692 2147483647 date
+    time.Date int32 int 2146033979 2146033979 2147483647 date
+    time.MicroTimestamp int64 long -9223372036854775808 -9223372036854775808 -9223372036854775807 timestamp
     time.IsoDate string string "-0043-03-15Z" "-0043-03-15Z" -735160 date
     time.IsoDate string string "+292278994-08-16Z" "+292278994-08-16Z" 2147483647 date
     time.IsoDate string string "+292269055-12-02Z" "+292269055-12-02Z" -2147483647 date

@@ -267,9 +267,10 @@ fn bits(bytes: &[u8], length: usize) -> String {
 }
 
 /// Debezium's infinite dates are numbers that have overflowed: in a snapshot, in the log, and as a snapshot's text.
+/// Debezium 3.7 has another number for `infinity`, which is after PostgreSQL's last date.
 fn date(days: i64) -> Option<Value<'static>> {
     let days = match days {
-        -622_191_234 | -2_147_472_692 | 106_751_991_166 => i32::MAX,
+        -622_191_234 | -2_147_472_692 | 106_751_991_166 | 2_146_033_979 => i32::MAX,
         -625_821_272 | -2_147_472_691 | 106_748_361_128 => -i32::MAX,
         _ => days.try_into().ok()?,
     };
