@@ -156,6 +156,8 @@ fn spark(directory: &str, endpoint: &str) -> Command {
             .chain(&["sun.util.calendar"])
             .map(|it| format!("--add-opens=java.base/{it}=ALL-UNNAMED")),
     );
+    // Iceberg's Netty needs it on Java 25.
+    spark.arg("--sun-misc-unsafe-memory-access=allow");
     spark.env("SPARK_LOCAL_IP", "127.0.0.1").arg(format!("-Djava.io.tmpdir={directory}"));
     spark.args([
         "tests/iceberg/Sql.java",

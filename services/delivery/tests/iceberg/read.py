@@ -34,6 +34,8 @@ def duckdb():
     database = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
     for extension in ["httpfs", "avro", "iceberg"]:
         database.load_extension(str(next(Path(sysconfig.get_path("purelib")).rglob(f"{extension}.duckdb_extension"))))
+    # With this optimizer, DuckDB 2.0 fails an internal assertion on a nested field that an older file lacks.
+    database.sql("SET disabled_optimizers = 'unused_columns'")
     table = f"iceberg_scan('{place.removeprefix('file://')}')"
     if is_catalog:
         store = f"ENDPOINT '{endpoint.removeprefix('http://')}', URL_STYLE 'path', USE_SSL false, REGION 'us-east-1'"
