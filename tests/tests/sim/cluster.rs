@@ -80,13 +80,13 @@ const LOST: &str = "was: \"acknowledged\"";
 #[test]
 fn sim_finds_lost_records_if_a_leader_acknowledges_before_replication() {
     let broker = broker::Broken { commits_alone: true, ..Default::default() };
-    find(5, Broken { broker, ..Default::default() }, LOST);
+    find(1, Broken { broker, ..Default::default() }, LOST);
 }
 
 #[test]
 fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
     let broker = broker::Broken { never_truncates: true, ..Default::default() };
-    find(2, Broken { broker, ..Default::default() }, "differ below");
+    find(22, Broken { broker, ..Default::default() }, "differ below");
 }
 
 /// This alone loses no records, because a follower also sends the epoch of its last record and truncates by the response. But readers
@@ -95,19 +95,19 @@ fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
 #[test]
 fn sim_finds_brokers_that_ignore_leader_epochs() {
     let broker = broker::Broken { ignores_epochs: true, ..Default::default() };
-    find(50, Broken { broker, ..Default::default() }, "a reader got the high watermark");
+    find(0, Broken { broker, ..Default::default() }, "a reader got the high watermark");
 }
 
 #[test]
 fn sim_finds_reads_of_uncommitted_records() {
     let broker = broker::Broken { reads_ahead: true, ..Default::default() };
-    find(15, Broken { broker, ..Default::default() }, "was: \"read\"");
+    find(3, Broken { broker, ..Default::default() }, "was: \"read\"");
 }
 
 #[test]
 fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
     let controller = controller::decide::Broken { trusts_unclean: true, ..Default::default() };
-    find(49, Broken { controller, ..Default::default() }, LOST);
+    find(9, Broken { controller, ..Default::default() }, LOST);
 }
 
 #[test]
@@ -117,20 +117,20 @@ fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
 
 #[test]
 fn sim_finds_groups_that_respond_before_their_records_are_durable() {
-    find(14, Broken { never_flushes: true, ..Default::default() }, "was acknowledged, and");
+    find(75, Broken { never_flushes: true, ..Default::default() }, "was acknowledged, and");
 }
 
 #[test]
 fn sim_finds_offsets_that_regress_if_responses_precede_the_commit() {
     let broker = broker::Broken { responds_to_groups_early: true, ..Default::default() };
-    find(5, Broken { broker, ..Default::default() }, "was acknowledged, and");
+    find(2, Broken { broker, ..Default::default() }, "was acknowledged, and");
 }
 
 #[test]
 fn sim_finds_records_and_offsets_that_are_deleted_because_a_clock_jumped() {
     let broker = broker::Broken { believes_clock: true, ..Default::default() };
     find(5, Broken { broker, ..Default::default() }, LOST);
-    find(6, Broken { broker, ..Default::default() }, "the group committed");
+    find(9, Broken { broker, ..Default::default() }, "the group committed");
 }
 
 #[test]

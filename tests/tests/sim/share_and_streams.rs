@@ -55,7 +55,7 @@ fn sim_finds_an_accept_that_is_confirmed_before_it_is_stored() {
 fn sim_finds_a_share_coordinator_that_does_not_fence() {
     seeds::find(
         shares::run,
-        0,
+        2,
         SEEDS,
         Broken { ignores_share_epochs: true, ..Default::default() },
         DELIVERED_AFTER_END,

@@ -96,7 +96,7 @@ fn sim_finds_a_switchover_that_does_not_wait_for_the_standby() {
         sites.options.skips_catching_up = true;
         switch_over(sites, seed)
     };
-    seeds::find_with(hasty, 0, 4, Broken::default(), journal::LOST_OFFSET);
+    seeds::find_with(hasty, 1, 4, Broken::default(), journal::LOST_OFFSET);
 }
 
 #[test]
