@@ -50,14 +50,16 @@ fn requester(context: &Context) -> Requester<'_> {
     Requester { principal: &context.principal, address: context.client_ip() }
 }
 
-/// What a broker does for its schema registry. ClusterAction is enough for it: with that permission, a node can already
-/// act as any user.
-fn is_work_of_registry(context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+/// What a broker does for the cluster or its schema registry. ClusterAction is enough for it: with that permission, a node
+/// can already act as any user.
+fn is_work_of_broker(context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     let is_topic = resource.resource_type == ResourceType::Topic && resource.name == crate::SCHEMAS_TOPIC;
     let is_registry = context.client_id.as_deref() == Some(crate::REGISTRY_CLIENT_ID);
     match operation {
         Operation::Create => is_topic && !context.is_forwarded(),
         Operation::Read | Operation::Write => is_topic && is_registry,
+        // A hidden transaction would look as if it hung, and a hidden group as if it needed no records.
+        Operation::Describe if context.client_id.as_deref() == Some(crate::BROKER_CLIENT_ID) => true,
         Operation::Describe => (is_topic || context.key == ApiKey::ListGroups) && is_registry,
         _ => false,
     }
@@ -70,7 +72,7 @@ impl wire::Authorizer for AclAuthorizer {
             acls::authorize(&acls, &self.rules, requester(context), operation, resource)
         };
         let reason = allows(operation, resource)
-            || is_work_of_registry(context, operation, resource)
+            || is_work_of_broker(context, operation, resource)
                 && allows(Operation::ClusterAction, Resource::CLUSTER);
         if !reason {
             let principal = &context.principal;

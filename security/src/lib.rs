@@ -88,25 +88,24 @@ pub const AWS_CLIENT_ID: &str = "weir-aws";
 /// The client id of deliveries, which quotas can name.
 pub const DELIVERY_CLIENT_ID: &str = "weir-delivery";
 
-/// The client id with which brokers send requests about transactions to each other.
-pub const COORDINATOR_CLIENT_ID: &str = "weir-transactions";
+/// The client id with which brokers send requests to each other.
+pub const BROKER_CLIENT_ID: &str = "weir-transactions";
 
-/// Whether another broker has sent a request about transactions. Brokers see all transactions even without the Describe
-/// permission, because a hidden transaction would look as if it hung.
+/// Whether another broker has sent the request.
 pub fn is_from_broker(context: &Context) -> bool {
-    context.client_id.as_deref() == Some(COORDINATOR_CLIENT_ID)
+    context.client_id.as_deref() == Some(BROKER_CLIENT_ID)
         && context.allowed(Operation::ClusterAction, Resource::CLUSTER)
 }
 
 /// The client id with which a broker sends transaction markers. Clients cannot guess it: only the metadata log has the
 /// random incarnation id of a broker.
 pub fn marker_client_id(incarnation_id: Uuid) -> Str {
-    Str::from(format!("{COORDINATOR_CLIENT_ID}-{incarnation_id}"))
+    Str::from(format!("{BROKER_CLIENT_ID}-{incarnation_id}"))
 }
 
 /// Whether a connection belongs to a registered broker, which is proved once by [`marker_client_id`].
 pub fn is_from_registered_broker(context: &Context, image: &Image) -> bool {
-    let claimed = context.client_id.as_deref().filter(|id| id.starts_with(COORDINATOR_CLIENT_ID));
+    let claimed = context.client_id.as_deref().filter(|id| id.starts_with(BROKER_CLIENT_ID));
     let is_registered =
         |id| image.cluster.brokers().any(|it| is_same_secret(id, &marker_client_id(it.incarnation_id)));
     let is_broker = (context.peer().is_broker() || claimed.is_some_and(is_registered))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use coordination::coordinators::response_of;
 use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition};
 use futures_util::future::join_all;
-use metadata::{Image, Mirror, deliveries};
+use metadata::{Image, Mirror};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -78,10 +78,7 @@ fn start_group(
 ) -> PendingGroup {
     let mut refused = Vec::new();
     let mut submitted = Vec::new();
-    // Brokers need the offsets of deliveries for retention, and may have no permission except ClusterAction.
-    let is_for_retention =
-        security::is_from_broker(cx) && group.group_id.starts_with(&deliveries::group_of(""));
-    let may_describe = |resource: Resource<'_>| is_for_retention || cx.allowed(Operation::Describe, resource);
+    let may_describe = |resource: Resource<'_>| cx.allowed(Operation::Describe, resource);
     let access = match may_describe(Resource::group(&group.group_id)) {
         true => broker.check_access(cx),
         false => Err(ErrorCode::GroupAuthorizationFailed),
@@ -123,7 +120,8 @@ fn start_group(
         }
     }
     // A consumer must not get the old offsets of a replaced coordinator. Lists of all offsets need no other node.
-    let needs_latest = require_stable || (is_only_group && partitions.is_some() && !is_for_retention);
+    let needs_latest =
+        require_stable || (is_only_group && partitions.is_some() && !security::is_from_broker(cx));
     let confirmation =
         needs_latest.then(|| broker.groups.confirmation(&group.group_id, broker.link_security.as_ref()));
     let fetch =

@@ -82,7 +82,7 @@ pub async fn handle<R: Relayed, F: Future<Output = Reply<R::Response>>>(
 
 /// The markers of a coordinator are never relayed, because one could then arrive after its retry.
 fn may_relay(broker: &Broker, cx: &Context) -> bool {
-    let is_of_broker = |id: &str| id == RELAY_CLIENT_ID || id.starts_with(security::COORDINATOR_CLIENT_ID);
+    let is_of_broker = |id: &str| id == RELAY_CLIENT_ID || id.starts_with(security::BROKER_CLIENT_ID);
     !cx.client_id.as_deref().is_some_and(is_of_broker)
         && metadata::steering::is_used(&broker.metadata.current(), broker.config.via)
         && broker.check_access_as(cx, Access::Read).is_ok()

@@ -12,7 +12,8 @@ use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, Un
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{CollectMap, ErrorCode, Str, bounds};
 use replica::partition::{Offsets, Partition, Rest, Role, Unread};
-use wire::client::{Node, NodeOptions, Target};
+use replica::replication::peers::broker_options;
+use wire::client::{Node, Target};
 
 use super::backlog::{Backlog, GroupPosition, Lookups};
 use super::{GroupLag, GroupLags};
@@ -187,8 +188,7 @@ async fn query_leader(group_lag: &GroupLag, image: &Image, leader: i32, query: &
         return LagResults::new();
     };
     let target = Target::address(&format!("{}:{}", endpoint.host, endpoint.port));
-    let options = NodeOptions { security: group_lag.security.clone(), ..NodeOptions::default() };
-    let node = Node::new(&group_lag.logs.host, target, options);
+    let node = Node::new(&group_lag.logs.host, target, broker_options(group_lag.security.clone()));
     let clock = group_lag.logs.host.clock();
     // The handshakes with a distant leader must not use up the time of the request.
     let limit = group_lag.connect_growth.apply(bounds::METRICS_LOOK_UP_TIMEOUT, clock.now());

@@ -27,10 +27,9 @@ pub async fn handle(
     cx: Context,
     request: DescribeLogDirsRequest,
 ) -> Reply<DescribeLogDirsResponse> {
-    let operation = match cx.client_id.as_deref() {
-        _ if request.include_kept_configs => Operation::Alter,
-        Some(security::COORDINATOR_CLIENT_ID) => Operation::ClusterAction,
-        other => metadata::balancer::permission(other, Operation::Describe),
+    let operation = match request.include_kept_configs {
+        true => Operation::Alter,
+        false => metadata::balancer::permission(cx.client_id.as_deref(), Operation::Describe),
     };
     if !cx.allowed(operation, Resource::CLUSTER) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();

@@ -8,7 +8,6 @@ use coordinator::TransactionOperation;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use protocol::{ErrorCode, Str};
-use security::is_from_broker;
 use wire::{Context, Operation, Reply, Resource};
 
 /// How many ids of one request wait in the queues of the shards at the same time.
@@ -22,8 +21,7 @@ pub async fn handle(
     request: DescribeTransactionsRequest,
 ) -> Reply<DescribeTransactionsResponse> {
     Reply::later(async move {
-        let sees_all = is_from_broker(&cx);
-        let may_see = |resource: Resource<'_>| sees_all || cx.allowed(Operation::Describe, resource);
+        let may_see = |resource: Resource<'_>| cx.allowed(Operation::Describe, resource);
         let submit = |id: &Str, partitions: usize| {
             if !may_see(Resource::transactional_id(id)) {
                 return Err(ErrorCode::TransactionalIdAuthorizationFailed);

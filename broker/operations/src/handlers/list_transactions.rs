@@ -9,7 +9,6 @@ use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::pattern::from_re2j;
 use protocol::{ErrorCode, Str};
 use regex::{Regex, RegexBuilder};
-use security::is_from_broker;
 use wire::{Context, Operation, Reply, Resource};
 
 const COMPILED_PATTERN_BYTES_MAX: usize = 1024 * 1024;
@@ -46,14 +45,12 @@ async fn list(
         duration_ms: request.duration_filter,
         ticket,
     })?;
-    let sees_all = is_from_broker(cx);
     for pending in shards {
         // Clients do not retry NOT_COORDINATOR here, because they sent the request to every broker.
         let mut listed = pending.await.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
         listed.retain(|state| {
             pattern.as_ref().is_none_or(|pattern| pattern.is_match(&state.transactional_id))
-                && (sees_all
-                    || cx.allowed(Operation::Describe, Resource::transactional_id(&state.transactional_id)))
+                && cx.allowed(Operation::Describe, Resource::transactional_id(&state.transactional_id))
         });
         response.transaction_states.append(&mut listed);
     }

@@ -5,8 +5,8 @@ use std::io::{Read as _, Write as _};
 use protocol::header::{RequestHeader, decode_response_header};
 use protocol::{ApiKey, Decoder, Encoder, Str, value};
 use serde_json::{Value as Json, json};
-use tests::command::weir;
-use tests::process::Node;
+use tests::command::{Cli, weir};
+use tests::process::{CLUSTER_ID, Node};
 use tests::secured::Secured;
 use tests::wait::WAIT;
 
@@ -90,7 +90,7 @@ fn markers_of_a_client_are_audited_whatever_its_client_id() {
 }
 
 #[test]
-fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_deliveries() {
+fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_groups() {
     let node =
         Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
     let run = |line: &str| weir(&node.bootstrap(), line).out();
@@ -105,9 +105,38 @@ fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_deliveries() {
     run(&format!("{deny} all --topic t --group g --group weir.delivery.d"));
     WAIT.until("the ACLs apply", || fetch("", "weir.delivery.d") == 30);
     WAIT.until("the coordinator is ready", || fetch("weir-transactions", "weir.delivery.d") == 0);
-    assert_eq!(fetch("weir-transactions", "g"), 30);
+    assert_eq!([fetch("weir-transactions", "g"), fetch("", "g")], [0, 30]);
     run(&format!("{deny} ClusterAction --cluster"));
     WAIT.until("the client id is not enough", || fetch("weir-transactions", "weir.delivery.d") == 30);
+}
+
+#[test]
+fn a_broker_needs_only_cluster_action_to_copy_the_offsets_of_partitions_that_others_lead() {
+    let settings =
+        [CLUSTER_ID, "authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"];
+    let (source, nodes) = (Node::start(&[]), Node::cluster(3, &settings));
+    let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&nodes)));
+    there.create("t", 1);
+    there.produce("t", 0..10);
+    let from = source.dir.path().join("source.properties");
+    std::fs::write(&from, format!("bootstrap.servers={}\n", there.0)).unwrap();
+    here.run(&format!("mirror create m --from {} --topics t", from.display())).out();
+    here.run(&format!("mirror verify m --from {} --wait --accept-differences", from.display())).out();
+    let leaders = here.rows("topic describe t", &["leader"]);
+    assert_ne!(leaders[0], leaders[1], "the coordinator must ask another broker");
+    here.run("acl add --deny-principal User:ANONYMOUS --operation describe --topic t").out();
+    for node in &nodes {
+        WAIT.until("the ACL applies", || node.weir(&["topic", "describe", "t"]).status.code() != Some(0));
+    }
+    there.run("group reset-offsets g --topic t --to-offset 3 --execute").out();
+    let offsets = |node: &Node| {
+        let body = json!({"groupId": "g", "topics": null});
+        let partitions =
+            &send(node, "weir-transactions", (ApiKey::OffsetFetch, 2), &body)["topics"][0]["partitions"];
+        [0, 1].map(|index| partitions[index]["committedOffset"].as_i64())
+    };
+    send(&nodes[0], "", (ApiKey::FindCoordinator, 1), &json!({"key": "g"}));
+    WAIT.until("both offsets are copied", || nodes.iter().any(|node| offsets(node) == [Some(3); 2]));
 }
 
 #[test]
