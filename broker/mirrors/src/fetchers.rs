@@ -1,7 +1,7 @@
 //! Assigns mirrored partitions to source brokers and runs the fetcher tasks.
 //!
 //! ```text
-//!   due copies ──► Fetch (long poll) ──► responses ──► append, or see `divergence.rs` ──► repeat
+//!   due copies ──► Fetch (long poll) ──► responses ──► append, or see `realignment.rs` ──► repeat
 //! ```
 //!
 //! A partition belongs to at most one fetcher, under its local leader epoch. The disk job that appends a response
@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::Instant;
@@ -23,23 +22,22 @@ use replica::partition::Partition;
 use replica::replication::isr_changes::raise_leader_epoch;
 use replica::replication::replica_fetchers::Fetcher;
 use tracing::Instrument;
-use wire::client::{ClusterError, Node, Target, TopicView, View};
+use wire::client::{Node, Target, TopicView, View};
 
 use super::OwnedTask;
 use super::copying::{self, Copying, LedCopy, Standby};
-use super::divergence::{Divergence, Remedy};
+use super::divergence::Divergence;
 use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::missed_tombstones::is_outdated;
 use super::rate_limit::{self, Turn};
-use super::replaced_records::{ComparedCopies, first_replaced};
-use super::source::{is_denied, to_message};
+use super::realignment::{Skip, copy_again, mend, out_of_range};
+use super::replaced_records::ComparedCopies;
+use super::source::is_denied;
 use super::status::CopyState;
+use crate::error::NotCopied;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
 
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
-const WAIT_DOUBLINGS_MAX: u32 = 8;
 /// For a copy that has not received records yet.
 const ASSUMED_RECORD_BYTES: f64 = 1_000.0;
 
@@ -291,9 +289,6 @@ fn backlog_since(copying: &Copying, id: PartitionId, log_end: Offset) -> Option<
     rate_limit::is_backlog(lag_bytes, limit).then_some(since)
 }
 
-/// The offset at which a copy resumes after a gap.
-type Skip = Option<(PartitionId, Offset)>;
-
 /// Applies the source's response for one partition. Returns false if it was not applied.
 async fn apply_response(
     copying: &Copying,
@@ -384,47 +379,6 @@ async fn continue_copy(
     }
 }
 
-/// Empties an outdated copy, whose source begins at `start`.
-async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result<Skip, NotCopied> {
-    if !item.followed.partition.has_all_followers() {
-        return Err(NotCopied::ReplicaMissing);
-    }
-    let skip = mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await?;
-    let (topic, index) = (&item.followed.partition.topic, item.id().partition);
-    logging::warn!(%topic, index, "copying a partition again, because it may lack tombstones; a stray log has its records");
-    let Some(doublings) = copying.status.begin_again(item.id()).checked_sub(1) else { return Ok(skip) };
-    // Each attempt leaves a stray log, so the attempts become rare.
-    let wait = bounds::MIRROR_DIVERGED_WAIT * 2u32.pow(doublings.min(WAIT_DOUBLINGS_MAX));
-    let why = format!(
-        "the copy starts again after {} s, because it lags by more than delete.retention.ms; if that repeats, \
-         raise that setting at the source, then pause and resume the mirror",
-        wait.as_secs()
-    );
-    Err(NotCopied::Stopped(CopyState::Waiting(why), wait))
-}
-
-/// Why a copy made no progress.
-#[derive(Debug, thiserror::Error)]
-enum NotCopied {
-    #[error("the source returned {0}")]
-    Refused(ErrorCode),
-    #[error("{}", to_message(.0))]
-    NoResponse(#[from] ClusterError),
-    #[error("the source returned no offsets")]
-    NoOffsets,
-    #[error(transparent)]
-    Local(#[from] MirrorError),
-    /// With the time until the next attempt.
-    #[error("{}", .0.obstacle())]
-    Stopped(CopyState, Duration),
-    #[error(
-        "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
-    )]
-    UnknownPause,
-    #[error("the copy may have missed tombstones, and is copied again when all its replicas are back")]
-    ReplicaMissing,
-}
-
 async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Result<(), NotCopied> {
     let context = &copying.context;
     let partition = &item.followed.partition;
@@ -456,54 +410,4 @@ async fn append(copying: &Copying, item: &CopyItem, data: PartitionData) -> Resu
         context.host.clock().now(),
     );
     Ok(())
-}
-
-/// Handles an out-of-range fetch offset by requesting the source's offsets.
-async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<Skip, NotCopied> {
-    let partition = &item.followed.partition;
-    let named = || [(partition.topic.clone(), partition.id.partition)];
-    let offset = async |timestamp: i64| {
-        let found = copying.source.offsets_for(named(), timestamp).await.into_values().next();
-        Ok::<_, NotCopied>(Offset(found.ok_or(NotCopied::NoOffsets)??))
-    };
-    let start = offset(EARLIEST).await?;
-    let end = offset(LATEST).await?;
-    let skip = mend(copying, item, Divergence::of(item.position, start, end), start).await?;
-    // No record of an empty source would move the end of the copy across the gap.
-    if start == end && partition.offsets().log_end < end {
-        let now_ms = copying.context.host.clock().latest_ms();
-        local_copy::end_gap(partition, item.followed.leader_epoch, end, now_ms).await?;
-    }
-    Ok(skip)
-}
-
-async fn mend(
-    copying: &Copying,
-    item: &CopyItem,
-    mut divergence: Divergence,
-    source_start: Offset,
-) -> Result<Skip, NotCopied> {
-    let partition = &item.followed.partition;
-    let epoch = item.followed.leader_epoch;
-    // A truncation helps only if the records before it are those of the source.
-    if let Divergence::Cut { end, .. } = divergence
-        && let Some(at) = Box::pin(first_replaced(&copying.source, partition, end)).await?
-    {
-        divergence = Divergence::Replaced { at };
-    }
-    let remedy = match copying.standby {
-        Some(_) => divergence.remedy_in_pair(source_start),
-        None => divergence.remedy(copying.mirror.on_divergence, source_start),
-    };
-    let remedy = remedy.map_err(|state| NotCopied::Stopped(state, bounds::MIRROR_DIVERGED_WAIT))?;
-    let topic = &partition.topic;
-    let index = partition.id.partition;
-    logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
-    match remedy {
-        Remedy::ResumeAt(_) => {}
-        Remedy::CutTo(end) => local_copy::cut(partition, epoch, end).await?,
-        Remedy::RestartAt(start) => local_copy::restart(partition, epoch, start).await?,
-        Remedy::CopyAgainFrom(start) => local_copy::copy_again(partition, epoch, start).await?,
-    }
-    Ok(Some((partition.id, remedy.skips_to())))
 }

@@ -31,6 +31,7 @@ mod pair_ends;
 mod partner;
 mod producer;
 mod rate_limit;
+mod realignment;
 mod rejoin;
 mod replaced_records;
 mod source;
