@@ -160,13 +160,12 @@ impl Batch {
         if self.header == other.header {
             return None;
         }
-        let content = |record: Record| (record.timestamp, record.key, record.value);
         let mut others = records(other)?.map_while(Result::ok).peekable();
         records(self)?.map_while(Result::ok).find_map(|record| {
             let offset = record.offset;
             while others.next_if(|other| other.offset < offset).is_some() {}
             let other = others.next_if(|other| other.offset == offset)?;
-            (content(record) != content(other)).then_some(offset)
+            (!record.has_content_of(&other)).then_some(offset)
         })
     }
 }

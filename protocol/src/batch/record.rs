@@ -30,6 +30,16 @@ pub struct Record {
     pub headers: Vec<RecordHeader>,
 }
 
+impl Record {
+    /// Whether a consumer sees the same in both records. Compaction changes none of that.
+    pub fn has_content_of(&self, other: &Record) -> bool {
+        self.timestamp == other.timestamp
+            && self.key == other.key
+            && self.value == other.value
+            && self.headers == other.headers
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordHeader {
     /// Kafka's clients require UTF-8, but its brokers do not check it.

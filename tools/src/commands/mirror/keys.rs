@@ -66,7 +66,7 @@ impl Keys {
         for offset in offsets {
             let (one, other) = (there.get(&offset), here.get(&offset));
             if let (Some(one), Some(other)) = (one, other) {
-                if content(one) != content(other) {
+                if !one.has_content_of(other) {
                     return Ok(Some(offset));
                 }
                 self.forget(one);
@@ -119,11 +119,6 @@ impl Keys {
             ),
         })
     }
-}
-
-/// What a consumer sees of a record. Compaction changes none of it.
-fn content(record: &Record) -> impl PartialEq {
-    (record.timestamp, &record.key, &record.value, &record.headers)
 }
 
 /// The records of a batch by offset. Empty for a control batch.
