@@ -162,9 +162,10 @@ async fn compare_from(
     let source_end = offset(source, key, LATEST).await?;
     let to = source_end.min(offset(copy, key, LATEST).await?);
     // A log that was truncated, restored or compacted since is compared from the beginning.
-    let last = last_batches(source, copy, key, before.next).await.map_err(to_message)?;
-    let is_deleted = before.next <= source_start.max(copy_start);
-    let is_unchanged = is_deleted || last.is_some_and(|(there, here)| there.header == here.header);
+    let is_unchanged = before.next <= source_start.max(copy_start) || {
+        let last = last_batches(source, copy, key, before.next).await.map_err(to_message)?;
+        last.is_some_and(|(there, here)| there.header == here.header)
+    };
     let before = if is_unchanged && before.next <= to { before } else { Verified::default() };
     let from = source_start.max(copy_start).max(before.next);
     let only_in_copy = Some(copy_start..source_start.min(to)).filter(|offsets| !offsets.is_empty());
