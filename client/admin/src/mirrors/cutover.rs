@@ -24,11 +24,12 @@ use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::NamedPartition;
 
 use super::comparison::{self, Scope, Sides};
+use super::groups::{self, ComparedGroups};
 use super::transactions::{self, Producers};
 use super::{
-    Ends, all_known, fence, known, loss, lost_markers, mirror, offsets, set_topics, source, topic_changes,
+    Ends, all_known, fence, known, last_records, loss, lost_markers, mirror, offsets, set_topics, source,
+    topic_changes,
 };
-use super::{groups, last_records};
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
 use crate::permissions::{self, Operation};
@@ -238,13 +239,9 @@ impl<'a> Cutover<'a> {
             let left = there.iter().map(|(key, end)| (end - ends[key]).max(0)).fold(0, i64::saturating_add);
             self.notes.push(format!("the source has {left} record(s) that are not copied yet"));
             let now = self.deadline.at_most(Duration::ZERO, self.client.host.clock().now());
-            match self.await_groups(&now, Duration::ZERO).await {
-                Ok(notes) => self.notes.extend(notes),
-                Err(error) if error.kind() == ErrorKind::TimedOut => {
-                    self.notes.push(format!("the cut-over would wait, because {error}"));
-                }
-                Err(error) => return Err(error),
-            }
+            let ComparedGroups { notes, obstacles } = self.await_groups(&now, Duration::ZERO).await?;
+            self.notes.extend(notes);
+            self.notes.extend(obstacles.iter().map(|why| format!("the cut-over would wait, because {why}")));
         }
         Ok(Outcome { waited_ms: 0, topics: self.topics, ends, notes: self.notes })
     }
@@ -317,7 +314,7 @@ impl<'a> Cutover<'a> {
         let mut producers = self.settle(source, is_fenced, &mut notes).await?;
         // The cut-over continues if that wait ends without a reset, and needs time for its other steps.
         let reset_wait = self.deadline.remaining(clock.now()) / 2;
-        notes.extend(self.await_groups(&self.deadline, reset_wait).await?);
+        notes.extend(self.await_groups(&self.deadline, reset_wait).await?.into_notes()?);
         let begun = clock.now();
         if self.options.deny_writes && mirror.forwards_produce {
             // Hold local producers first, because the fence would also deny their forwarded records.
@@ -337,7 +334,7 @@ impl<'a> Cutover<'a> {
                 .zip(before)
                 .is_some_and(|(now, before)| !now.written_since(&before).is_empty());
             if has_changed {
-                self.await_groups(&self.deadline, Duration::ZERO).await?;
+                self.await_groups(&self.deadline, Duration::ZERO).await?.into_notes()?;
             }
         }
         self.producers = producers;
@@ -349,12 +346,12 @@ impl<'a> Cutover<'a> {
         &self,
         deadline: &Deadline,
         reset_wait: Duration,
-    ) -> Result<Vec<String>, AdminError> {
+    ) -> Result<ComparedGroups, AdminError> {
         match self.source.as_ref().filter(|_| !self.options.without_groups) {
             Some((source, mirror)) => {
                 groups::await_copied(self.client, source, mirror, &self.topics, deadline, reset_wait).await
             }
-            None => Ok(Vec::new()),
+            None => Ok(ComparedGroups::default()),
         }
     }
 

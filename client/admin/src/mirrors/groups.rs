@@ -17,8 +17,22 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(30);
 /// The assignment epoch of a share group that has never had a member.
 const UNASSIGNED_EPOCH: i32 = 1;
 
-/// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
-/// already or are ahead here, and on group settings that are missing here.
+#[derive(Default)]
+pub(super) struct ComparedGroups {
+    /// On groups that have moved here already or are ahead here, and on group settings that are missing here.
+    pub(super) notes: Vec<String>,
+    /// One for each group that is still behind here.
+    pub(super) obstacles: Vec<AdminError>,
+}
+
+impl ComparedGroups {
+    /// Fails with the first obstacle.
+    pub(super) fn into_notes(self) -> Result<Vec<String>, AdminError> {
+        self.obstacles.into_iter().next().map_or(Ok(self.notes), Err)
+    }
+}
+
+/// Waits until groups have the same offsets here as at the source, or until the deadline.
 ///
 /// A group that is ahead here may have been reset at the source. The mirror gets `reset_wait` to copy that.
 pub(super) async fn await_copied(
@@ -28,7 +42,7 @@ pub(super) async fn await_copied(
     topics: &BTreeSet<Str>,
     deadline: &Deadline,
     reset_wait: Duration,
-) -> Result<Vec<String>, AdminError> {
+) -> Result<ComparedGroups, AdminError> {
     let mut open = all_groups(source).await?;
     open.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
@@ -70,7 +84,7 @@ pub(super) async fn await_copied(
         let deadline = if behind.is_empty() { reset_deadline } else { deadline };
         if open.is_empty() || !deadline.pause(clock, clock.now() - begun).await {
             notes.extend(ahead);
-            return behind.into_iter().next().map_or(Ok(notes), Err);
+            return Ok(ComparedGroups { notes, obstacles: behind });
         }
     }
 }
