@@ -39,7 +39,7 @@ use pace::{Pace, Rhythm};
 use positions::{Interest, UNKNOWN_POSITION};
 pub use progress::Verdict;
 use progress::{ProgressHistory, Sample};
-pub use replicas::leader_offsets;
+pub use replicas::{LeaderOffsets, leader_offsets};
 use shares::ShareKeys;
 
 /// How long a backlog is cached. Retention runs at this interval, and writes extend a segment's lifetime.

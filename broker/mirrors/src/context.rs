@@ -12,6 +12,7 @@ use replica::disks::log_dirs::LogDirs;
 use replica::replication::replicas::Replicas;
 use security::ClientQuotas;
 use settings::config::BrokerConfig;
+use wire::client::ClientSecurity;
 
 /// Shared by the tasks of all mirrors.
 pub struct MirrorContext {
@@ -28,6 +29,8 @@ pub struct MirrorContext {
     pub group_lag: Arc<GroupLag>,
     /// Divides the rate limit of a mirror among the brokers.
     pub client_quotas: Arc<ClientQuotas>,
+    /// The credentials with which this broker connects to brokers.
+    pub link_security: Option<ClientSecurity>,
 }
 
 impl MirrorContext {

@@ -13,6 +13,7 @@ use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
 use super::group_progress::Arrivals;
+use super::groups::readers::LocalReaders;
 use super::rate_limit::{RateLimit, Turn};
 use super::source::{cluster, node_options};
 use super::status::MirrorStatus;
@@ -29,6 +30,7 @@ pub(super) struct Copying {
     pub(super) node_options: NodeOptions,
     pub(super) status: Arc<MirrorStatus>,
     pub(super) arrivals: Arrivals,
+    pub(super) readers: LocalReaders,
     /// Set in a pair.
     pub(super) standby: Option<Standby>,
     rate_limit: Mutex<RateLimit>,
@@ -58,6 +60,7 @@ impl Copying {
             node_options,
             status,
             arrivals: Arrivals::default(),
+            readers: LocalReaders::default(),
             standby,
             rate_limit,
             is_stale: Notify::new(),

@@ -10,6 +10,7 @@
 //! MirrorMaker 2 silently ignores these cases. In Weir, the mirror's configuration determines the action.
 
 use metadata::mirrors::OnDivergence;
+use protocol::Str;
 use protocol::ids::Offset;
 
 use super::status::CopyState;
@@ -39,11 +40,16 @@ pub(super) enum Remedy {
     ResumeAt(Offset),
     CutTo(Offset),
     RestartAt(Offset),
-    /// Like `RestartAt`, but the source still has all local offsets, so consumers wait until they are copied again.
+    /// Like `RestartAt`, but local offsets get records again. Consumers and followers wait for that.
     CopyAgainFrom(Offset),
 }
 
 impl Remedy {
+    /// Whether offsets that have records now get records again.
+    pub(super) fn reuses_offsets(self) -> bool {
+        matches!(self, Remedy::CutTo(_) | Remedy::CopyAgainFrom(_))
+    }
+
     /// The copy resumes at this offset or at its log end, whichever is greater. A truncation or restart cancels an
     /// earlier skip, because the source may reuse those offsets.
     pub(super) fn skips_to(self) -> Offset {
@@ -82,7 +88,8 @@ impl Divergence {
                 Err(CopyState::Diverged(self.to_message()))
             }
             (Divergence::Cut { end, .. }, OnDivergence::Skip) => Ok(Remedy::CutTo(end)),
-            (_, OnDivergence::Restart) => Ok(Remedy::RestartAt(source_start)),
+            (Divergence::Overtaken { .. }, OnDivergence::Restart) => Ok(Remedy::RestartAt(source_start)),
+            (_, OnDivergence::Restart) => Ok(Remedy::CopyAgainFrom(source_start)),
         }
     }
 
@@ -103,8 +110,6 @@ impl Divergence {
     pub(super) fn to_message(self) -> String {
         const CURE: &str = "set on.divergence=skip to continue with the source's records, or restart to copy the \
              partition again";
-        const RESET: &str = "then reset the groups that have read the former records in this cluster, or they skip \
-             the new ones";
         match self {
             Divergence::BeginsLater { start } => format!("the source begins at {start}"),
             Divergence::Overtaken { from, start } => format!(
@@ -113,16 +118,16 @@ impl Divergence {
             ),
             Divergence::Cut { end, here } => format!(
                 "the source has lost offsets {end} to {}, which were already copied (an unclean \
-                 election or a restore); {CURE}; {RESET}",
+                 election or a restore); {CURE}",
                 here.0 - 1
             ),
             Divergence::Unrelated { here, last_epoch } => format!(
                 "the source does not know leader epoch {last_epoch} of the copied record before \
-                 offset {here}, so it has a different log; set on.divergence=restart to copy that log; {RESET}"
+                 offset {here}, so it has a different log; set on.divergence=restart to copy that log"
             ),
             Divergence::Replaced { at } => format!(
                 "the source has another record at offset {at} than the copy, for example because it was restored \
-                 from a snapshot; set on.divergence=restart to copy its log again; {RESET}"
+                 from a snapshot; set on.divergence=restart to copy its log again"
             ),
             Divergence::Outdated { here } => format!(
                 "the copy lacked offset {here} for longer than delete.retention.ms, and the source has compacted the topic since: it is copied \
@@ -130,6 +135,27 @@ impl Divergence {
             ),
         }
     }
+}
+
+/// Explains why a remedy waits for the groups that have passed the offset `at`. The copy begins at `log_start`.
+pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -> String {
+    const NAMES_MAX: usize = 10;
+    let names: Vec<&str> = groups.iter().take(NAMES_MAX).map(Str::as_str).collect();
+    let cure = match at < log_start {
+        true => {
+            "they cannot be reset that far, so stop them and delete the copy, and the mirror recreates it"
+                .to_owned()
+        }
+        false => format!(
+            "the mirror moves back the offsets that it has copied, so stop the groups that remain, and reset them in \
+             this partition with `weir group reset-offsets --to-offset {at}`"
+        ),
+    };
+    format!(
+        "the source may have other records from offset {at} on, and {} group(s) in this cluster would skip them: {}; {cure}",
+        groups.len(),
+        names.join(", ")
+    )
 }
 
 #[cfg(test)]
@@ -153,24 +179,14 @@ mod tests {
         let why = cut.remedy(OnDivergence::Fail, Offset(0)).expect_err("it stops");
         assert!(why.obstacle().contains("250 to 299"), "{why:?}");
         assert_eq!(cut.remedy(OnDivergence::Skip, Offset(0)), Ok(Remedy::CutTo(Offset(250))));
-        assert_eq!(cut.remedy(OnDivergence::Restart, Offset(0)), Ok(Remedy::RestartAt(Offset(0))));
+        assert_eq!(cut.remedy(OnDivergence::Restart, Offset(0)), Ok(Remedy::CopyAgainFrom(Offset(0))));
         let nothing = Divergence::Cut { end: Offset(300), here: Offset(300) };
         assert!(nothing.remedy(OnDivergence::Skip, Offset(0)).is_err(), "it would be tried again for ever");
         let unrelated = of(300, 0, 400);
         assert!(unrelated.remedy(OnDivergence::Skip, Offset(0)).is_err(), "nothing can be skipped");
-        assert_eq!(unrelated.remedy(OnDivergence::Restart, Offset(7)), Ok(Remedy::RestartAt(Offset(7))));
+        assert_eq!(unrelated.remedy(OnDivergence::Restart, Offset(7)), Ok(Remedy::CopyAgainFrom(Offset(7))));
         let outdated = Divergence::Outdated { here: Offset(300) };
         assert_eq!(outdated.remedy(OnDivergence::Fail, Offset(0)), Ok(Remedy::CopyAgainFrom(Offset(0))));
-    }
-
-    #[test]
-    fn the_advice_names_groups_if_the_source_reuses_offsets() {
-        let (end, here) = (Offset(10), Offset(20));
-        let names_groups = |divergence: Divergence| divergence.to_message().contains("reset the groups");
-        assert!(names_groups(Divergence::Cut { end, here }));
-        assert!(names_groups(Divergence::Unrelated { here, last_epoch: 1 }));
-        assert!(names_groups(Divergence::Replaced { at: end }));
-        assert!(!names_groups(Divergence::Overtaken { from: end, start: here }));
     }
 
     #[test]

@@ -79,6 +79,6 @@ pub(super) enum NotCopied {
         "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
     )]
     UnknownPause,
-    #[error("the copy may have missed tombstones, and is copied again when all its replicas are back")]
+    #[error("the copy has outdated records, and they are copied again when all its replicas are back")]
     ReplicaMissing,
 }

@@ -57,12 +57,16 @@ impl SourceFetchers {
             local_copy::ending(partition).is_some_and(|(end, is_complete)| !is_complete && !end.is_return())
         };
         let obstacle = copying.standby.as_ref().and_then(Standby::source_obstacle).map(CopyState::Waiting);
-        for (partition, _) in led.iter().filter(is_fetched) {
+        for (partition, epoch) in led.iter().filter(is_fetched) {
             match obstacle.clone().map_or_else(|| source_leader(&view, image, partition), Err) {
                 Ok(leader) => {
                     wanted.insert(partition.id, leader);
                 }
                 Err(state) => {
+                    // The offsets of a recreated topic have nothing to do with those of the copy.
+                    if matches!(state, CopyState::Diverged(_)) {
+                        partition.set_diverged_at(*epoch, Some(Offset::ZERO));
+                    }
                     copying.status.set(partition.id, state);
                 }
             }
@@ -366,11 +370,13 @@ async fn continue_copy(
     data: PartitionData,
 ) -> Result<Skip, NotCopied> {
     let source_start = Offset(data.log_start_offset.max(0));
-    // Idle partitions are left out, because their last batches may have to be downloaded.
-    if data.records.as_ref().is_some_and(|records| !records.is_empty())
-        && let Some(at) = compared.check(&copying.source, &item.followed.partition).await?
-    {
-        return mend(copying, item, Divergence::Replaced { at }, source_start).await;
+    let partition = &item.followed.partition;
+    // Other idle partitions are left out, because their last batches may have to be downloaded.
+    if partition.diverged_at().is_some() || data.records.as_ref().is_some_and(|records| !records.is_empty()) {
+        if let Some(at) = compared.check(&copying.source, partition).await? {
+            return mend(copying, item, Divergence::Replaced { at }, source_start).await;
+        }
+        partition.set_diverged_at(item.followed.leader_epoch, None);
     }
     match is_outdated(copying, item, &data).await {
         Some(true) => copy_again(copying, item, source_start).await,

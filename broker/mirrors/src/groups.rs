@@ -6,23 +6,24 @@
 //! **Invariant:** a group does not start here while its offset is ahead of the copy, because it would read records again.
 
 mod committed;
+mod listing;
 pub(super) mod pass;
+pub(super) mod readers;
 mod share;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::{GroupOperation, Presence, TopicPartition};
-use futures_util::{StreamExt, stream};
 use metadata::configs::Values;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::{Image, Mirror, ResourceType};
-use protocol::messages::ListGroupsRequest;
 use protocol::{ErrorCode, Str, bounds};
 use settings::write_policy::CopyEnd;
 use wire::client::{ClusterError, CommittedOffset};
 
-use self::pass::{Coverage, GROUPS_AT_ONCE, SourceGroup};
+use self::listing::Listing;
+use self::pass::{Coverage, SourceGroup};
 use super::MirrorContext;
 use super::copying::Copying;
 use super::source::is_denied;
@@ -123,25 +124,7 @@ pub(super) async fn run(copying: Arc<Copying>) {
     let clock = copying.context.host.clock();
     loop {
         clock.sleep(bounds::MIRROR_GROUPS_INTERVAL).await;
-        let (groups, is_complete) = groups_at_source(&copying).await;
-        logging::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
-        if is_complete {
-            copying.status.groups.0.lock().retain(|group, _| groups.contains_key(group));
-        }
-        let committed = groups.iter().filter(|(_, (kind, _))| *kind == OffsetKind::Committed);
-        let committed: Vec<_> = committed.map(|(group, (_, broker))| (group.clone(), *broker)).collect();
-        let mut read = Box::pin(copying.source.committed_offsets_of(&committed)).await;
-        let shares = groups.iter().filter(|(_, (kind, _))| *kind == OffsetKind::Share);
-        let read_share = async |name: &Str| (name.clone(), share::at_source(&copying.source, name).await);
-        let reads: Vec<_> = shares.map(|(name, _)| Box::pin(read_share(name))).collect();
-        read.extend(stream::iter(reads).buffer_unordered(GROUPS_AT_ONCE).collect::<Vec<_>>().await);
-        let mut found = Vec::new();
-        for (name, offsets) in read {
-            match offsets {
-                Ok(offsets) => found.push(SourceGroup { kind: groups[&name].0, name, offsets }),
-                Err(error) => log_failure(&copying, &name, &error.into()),
-            }
-        }
+        let found = Box::pin(groups_at_source(&copying)).await;
         for (group, result) in found.iter().zip(pass::copy(&copying, &found).await) {
             match result {
                 Ok(_) | Err(SyncError::Coordinator(ErrorCode::NonEmptyGroup)) => {}
@@ -155,42 +138,27 @@ fn log_failure(copying: &Copying, group: &Str, why: &SyncError) {
     logging::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
 }
 
-/// The source's groups that this mirror copies and this broker coordinates, each with its coordinator there.
-/// Also returns whether all brokers have listed their groups.
-async fn groups_at_source(copying: &Copying) -> (BTreeMap<Str, (OffsetKind, i32)>, bool) {
-    let (mut found, mut is_complete) = (BTreeMap::new(), true);
-    // A broker that leads no mirrored partition has no metadata of the source yet.
-    if let Err(error) = copying.source.refresh(Some(&[])).await {
-        logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the brokers of the source");
-        return (found, false);
-    }
-    for id in copying.source.view().brokers.keys() {
-        let Some(node) = copying.source.broker(*id) else { continue };
-        let response = match node.call(&ListGroupsRequest::default()).await {
-            Ok(response) => response,
-            Err(error) => {
-                logging::debug!(mirror = %copying.mirror.name, %error, "failed to list the groups of the source");
-                is_complete = false;
-                continue;
-            }
-        };
-        is_complete &= response.error_code == ErrorCode::None.code();
-        if is_denied(ErrorCode::from_code(response.error_code)) {
-            logging::warn!(
-                mirror = %copying.mirror.name,
-                "the source denied listing groups; grant DESCRIBE to the mirror's user there"
-            );
+/// The source's groups that this mirror copies and this broker coordinates, as far as they can be read.
+async fn groups_at_source(copying: &Copying) -> Vec<SourceGroup> {
+    let mirror = &copying.mirror.name;
+    let is_wanted = |name: &Str| copying.context.groups.coordinates(name) && copying.mirror.has_group(name);
+    let Listing { groups, error } = listing::read(&copying.source, is_wanted).await;
+    logging::debug!(%mirror, groups = groups.len(), "listed the source groups to copy");
+    match error {
+        None => copying.status.groups.0.lock().retain(|group, _| groups.contains_key(group)),
+        Some(error) if error.code().is_some_and(is_denied) => {
+            logging::warn!(%mirror, "the source denied listing groups; grant DESCRIBE to the mirror's user there");
         }
-        for group in response.groups {
-            if let Some(kind) = OffsetKind::of_protocol(&group.protocol_type)
-                && copying.context.groups.coordinates(&group.group_id)
-                && copying.mirror.has_group(&group.group_id)
-            {
-                found.insert(group.group_id.detached(), (kind, *id));
-            }
+        Some(error) => logging::debug!(%mirror, %error, "failed to list the groups of the source"),
+    }
+    let mut found = Vec::new();
+    for (name, (kind, offsets)) in groups {
+        match offsets {
+            Ok(offsets) => found.push(SourceGroup { name, kind, offsets }),
+            Err(error) => log_failure(copying, &name, &error.into()),
         }
     }
-    (found, is_complete)
+    found
 }
 
 async fn presence(context: &MirrorContext, group: &Str) -> Result<Presence, ErrorCode> {

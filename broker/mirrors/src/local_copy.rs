@@ -187,7 +187,9 @@ pub(super) async fn cut(
     end: Offset,
 ) -> Result<(), MirrorError> {
     change(partition, leader_epoch, move |fs, copy| {
-        copy.change(|log| log.truncate_to(fs, end, Authority::UncommittedTail))
+        copy.change(|log| log.truncate_to(fs, end, Authority::UncommittedTail))?;
+        copy.await_followers();
+        Ok(())
     })
     .await
 }
@@ -215,7 +217,7 @@ pub(super) async fn restart(
     change(partition, leader_epoch, move |fs, copy| empty(fs, copy, start)).await
 }
 
-/// Like `restart`, for a source that has all local offsets.
+/// Like `restart`, for a source that has records at local offsets, or will have.
 pub async fn copy_again(
     partition: &Arc<Partition>,
     leader_epoch: i32,

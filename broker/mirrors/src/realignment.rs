@@ -1,12 +1,14 @@
 //! Makes a copy continue the log of its source again, with the remedy that `divergence.rs` selects.
+//!
+//! **Invariant:** an offset gets another record only while no group has passed it, and while all replicas take part.
 
 use protocol::bounds;
 use protocol::ids::{Offset, PartitionId};
 
 use super::copying::Copying;
-use super::divergence::{Divergence, Remedy};
+use super::divergence::{Divergence, Remedy, groups_in_the_way};
 use super::fetch::CopyItem;
-use super::replaced_records::first_replaced;
+use super::replaced_records::{equal_until, first_replaced};
 use super::status::CopyState;
 use crate::error::NotCopied;
 use crate::local_copy;
@@ -20,9 +22,6 @@ pub(super) type Skip = Option<(PartitionId, Offset)>;
 
 /// Empties an outdated copy, whose source begins at `start`.
 pub(super) async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result<Skip, NotCopied> {
-    if !item.followed.partition.has_all_followers() {
-        return Err(NotCopied::ReplicaMissing);
-    }
     let skip = mend(copying, item, Divergence::Outdated { here: item.log_end }, start).await?;
     let (topic, index) = (&item.followed.partition.topic, item.id().partition);
     logging::warn!(%topic, index, "copying a partition again, because it may lack tombstones; a stray log has its records");
@@ -59,22 +58,23 @@ pub(super) async fn out_of_range(copying: &Copying, item: &CopyItem) -> Result<S
 pub(super) async fn mend(
     copying: &Copying,
     item: &CopyItem,
-    mut divergence: Divergence,
+    divergence: Divergence,
     source_start: Offset,
 ) -> Result<Skip, NotCopied> {
     let partition = &item.followed.partition;
     let epoch = item.followed.leader_epoch;
-    // A truncation helps only if the records before it are those of the source.
-    if let Divergence::Cut { end, .. } = divergence
-        && let Some(at) = Box::pin(first_replaced(&copying.source, partition, end)).await?
-    {
-        divergence = Divergence::Replaced { at };
-    }
+    let divergence = Box::pin(locate(copying, item, divergence)).await?;
     let remedy = match copying.standby {
         Some(_) => divergence.remedy_in_pair(source_start),
         None => divergence.remedy(copying.mirror.on_divergence, source_start),
     };
-    let remedy = remedy.map_err(|state| NotCopied::Stopped(state, bounds::MIRROR_DIVERGED_WAIT))?;
+    let remedy = remedy.map_err(stopped)?;
+    if remedy.reuses_offsets() {
+        Box::pin(check_groups(copying, item, source_start)).await?;
+        if !partition.has_all_followers() {
+            return Err(NotCopied::ReplicaMissing);
+        }
+    }
     let topic = &partition.topic;
     let index = partition.id.partition;
     logging::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
@@ -84,5 +84,48 @@ pub(super) async fn mend(
         Remedy::RestartAt(start) => local_copy::restart(partition, epoch, start).await?,
         Remedy::CopyAgainFrom(start) => local_copy::copy_again(partition, epoch, start).await?,
     }
+    partition.set_diverged_at(epoch, None);
     Ok(Some((partition.id, remedy.skips_to())))
+}
+
+fn stopped(state: CopyState) -> NotCopied {
+    NotCopied::Stopped(state, bounds::MIRROR_DIVERGED_WAIT)
+}
+
+/// Notes in the partition where it begins to differ from its source, if it does. Returns the more exact divergence.
+async fn locate(copying: &Copying, item: &CopyItem, divergence: Divergence) -> Result<Divergence, NotCopied> {
+    let (source, partition) = (&copying.source, &item.followed.partition);
+    let earliest = |offset: Offset| partition.diverged_at().map_or(offset, |known| known.min(offset));
+    let search = async |end: Offset| equal_until(source, partition, earliest(end)).await;
+    let (divergence, diverged_at) = match divergence {
+        // A truncation helps only if the records before it are those of the source.
+        Divergence::Cut { end, .. } => match first_replaced(source, partition, end).await? {
+            Some(at) => (Divergence::Replaced { at }, search(at).await?),
+            None => (divergence, earliest(end)),
+        },
+        Divergence::Replaced { at: end } | Divergence::Unrelated { here: end, .. } => {
+            (divergence, search(end).await?)
+        }
+        Divergence::BeginsLater { .. } | Divergence::Overtaken { .. } | Divergence::Outdated { .. } => {
+            return Ok(divergence);
+        }
+    };
+    partition.set_diverged_at(item.followed.leader_epoch, Some(diverged_at));
+    Ok(divergence)
+}
+
+/// Fails while a group would skip the records that replace those of the copy. The source may give them the same leader
+/// epochs, so no consumer could notice the change. `groups::pass` moves back the offsets that it has copied.
+async fn check_groups(copying: &Copying, item: &CopyItem, source_start: Offset) -> Result<(), NotCopied> {
+    let partition = &item.followed.partition;
+    let Some(at) = partition.diverged_at().map(|at| at.max(source_start)) else { return Ok(()) };
+    let key = (partition.topic.clone(), partition.id.partition);
+    let why = match copying.readers.beyond(&copying.context, &key, at, item.requested_at).await.as_deref() {
+        Some([]) => return Ok(()),
+        Some(groups) => groups_in_the_way(groups, at, partition.offsets().log_start),
+        None => format!(
+            "the records from offset {at} on are replaced when all groups of this cluster can be read"
+        ),
+    };
+    Err(stopped(CopyState::Diverged(why)))
 }

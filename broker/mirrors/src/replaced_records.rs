@@ -67,9 +67,46 @@ pub(super) async fn first_replaced(
     if end <= partition.offsets().log_start {
         return Ok(None);
     }
+    let batches = batches_at(source, partition, end - 1).await?;
+    Ok(batches.and_then(|(there, here)| there.first_different_record(&here)))
+}
+
+/// The end of the last batch before `end` that the source is known to have too, or else 0. The search is exact
+/// unless records are compacted, deleted or unreadable.
+pub(super) async fn equal_until(
+    source: &Cluster,
+    partition: &Arc<Partition>,
+    end: Offset,
+) -> Result<Offset, ClusterError> {
+    let mut equal_to = Offset::ZERO;
+    let mut unknown = partition.offsets().log_start..end;
+    // The last offset comes first, because most searches confirm an earlier result.
+    let mut probe = end - 1;
+    while !unknown.is_empty() {
+        match batches_at(source, partition, probe).await? {
+            Some((there, here)) if there.header == here.header => {
+                equal_to = here.header.last_offset().next().min(end);
+                unknown.start = equal_to.max(probe.next());
+            }
+            Some((there, here)) if there.first_different_record(&here).is_some() => unknown.end = probe,
+            // The records before it may still be equal.
+            _ if probe == end - 1 => unknown.end = probe,
+            _ => unknown.start = probe.next(),
+        }
+        probe = Offset(unknown.start.0.midpoint(unknown.end.0));
+    }
+    Ok(equal_to)
+}
+
+/// The batches of the source and of the copy that contain an offset, or follow it. None if either has none.
+async fn batches_at(
+    source: &Cluster,
+    partition: &Arc<Partition>,
+    offset: Offset,
+) -> Result<Option<(Batch, Batch)>, ClusterError> {
     // Copying must not depend on old records that are damaged, or in a bucket that is down.
-    let bytes = partition.replay_from(end - 1, 1).await.unwrap_or_default();
+    let bytes = partition.replay_from(offset, 1).await.unwrap_or_default();
     let Ok(here) = Batch::read(&bytes) else { return Ok(None) };
-    let there = source.batch_at(&partition.topic, partition.id.partition, end.0 - 1).await?;
-    Ok(there.and_then(|there| there.first_different_record(&here)))
+    let there = source.batch_at(&partition.topic, partition.id.partition, offset.0).await?;
+    Ok(there.map(|there| (there, here)))
 }

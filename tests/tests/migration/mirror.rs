@@ -21,6 +21,7 @@ mod live;
 mod maker;
 mod moved_groups;
 mod rate_limit;
+mod restored_source;
 mod rollback;
 mod sources;
 mod transactions;

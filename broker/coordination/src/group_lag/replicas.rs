@@ -20,7 +20,14 @@ use super::{GroupLag, GroupLags};
 
 /// By partition, the positions of all groups.
 type LagQuery = BTreeMap<TopicPartition, Vec<GroupPosition>>;
-type LagResults = BTreeMap<TopicPartition, (Offsets, BTreeMap<GroupPosition, Backlog>)>;
+type LagResults = BTreeMap<TopicPartition, (LeaderOffsets, BTreeMap<GroupPosition, Backlog>)>;
+
+/// What the leader of a partition reports.
+pub struct LeaderOffsets {
+    pub log: Offsets,
+    /// See [`Partition::diverged_at`].
+    pub diverged_at: Option<Offset>,
+}
 
 fn local(group_lag: &GroupLag, image: &Image, partition: &TopicPartition) -> Option<Arc<Partition>> {
     let topic_id = image.topics.by_name(&partition.0)?.id;
@@ -70,7 +77,7 @@ pub(super) async fn fill_in(group_lag: &GroupLag, groups: &mut [GroupLags]) {
         if let (None, Some(reader), Some((offsets, backlogs))) =
             (lag.offsets, &lag.reader, response.get(&lag.partition))
         {
-            lag.offsets = Some(*offsets);
+            lag.offsets = Some(offsets.log);
             lag.backlog = backlogs.get(reader).cloned();
         }
     }
@@ -119,6 +126,7 @@ impl Lookups<'_> {
         let now_ms = self.now_ms;
         response.log_start_offset = offsets.log_start.0;
         response.last_stable_offset = offsets.last_stable.0;
+        response.diverged_offset = replica.diverged_at().unwrap_or(Offset::NONE).0;
         for (index, offset) in
             requested.unread_offsets.iter().take(bounds::GROUP_LAG_LOOK_UPS_MAX).enumerate()
         {
@@ -153,13 +161,16 @@ impl Lookups<'_> {
 pub async fn leader_offsets(
     group_lag: &GroupLag,
     partitions: impl IntoIterator<Item = TopicPartition>,
-) -> BTreeMap<TopicPartition, Offsets> {
+) -> BTreeMap<TopicPartition, LeaderOffsets> {
     let image = group_lag.logs.metadata.applied();
     let mut known = BTreeMap::new();
     let mut elsewhere = BTreeMap::<i32, LagQuery>::new();
     for partition in partitions {
         if let Some(replica) = local(group_lag, &image, &partition).filter(|it| it.role() == Role::Leader) {
-            known.insert(partition, replica.offsets());
+            known.insert(
+                partition,
+                LeaderOffsets { log: replica.offsets(), diverged_at: replica.diverged_at() },
+            );
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
         {
@@ -209,7 +220,8 @@ async fn query_leader(group_lag: &GroupLag, image: &Image, leader: i32, query: &
     reported
         .filter_map(|(key, reported)| {
             let backlogs = backlogs_of(query.get(&key)?, &reported, now_ms);
-            Some((key, (offsets_of(&reported), backlogs)))
+            let diverged_at = (reported.diverged_offset >= 0).then_some(Offset(reported.diverged_offset));
+            Some((key, (LeaderOffsets { log: offsets_of(&reported), diverged_at }, backlogs)))
         })
         .collect_map()
 }

@@ -1,11 +1,11 @@
 //! Stores the offsets that a mirror or a standby has read from its source. Records have the same offsets in both clusters,
 //! so nothing is translated.
 //!
-//! **Invariant:** a copied offset never exceeds the end of the copy.
+//! **Invariant:** a copied offset never exceeds the end of the copy, nor the offset at which it has diverged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordination::group_lag;
+use coordination::group_lag::{self, LeaderOffsets};
 use coordinator::{Presence, TopicPartition};
 use futures_util::{StreamExt, stream};
 use metadata::mirrors::TOPIC_END;
@@ -44,12 +44,17 @@ pub(crate) async fn copy(copying: &Copying, groups: &[SourceGroup]) -> Vec<Resul
         groups.iter().flat_map(|group| group.offsets.keys()).collect();
     let copied = partitions.into_iter().filter(|it| is_copy(&image, &copying.mirror, it)).cloned();
     let ends = group_lag::leader_offsets(&copying.context.group_lag, Vec::from_iter(copied)).await;
-    let ends =
-        ends.into_iter().map(|(partition, offsets)| (partition, offsets.high_watermark.0)).collect_map();
+    let ends = ends.into_iter().map(|(partition, offsets)| (partition, shared_end(&offsets))).collect_map();
     // Boxed because each future holds a request and its response.
     let copies: Vec<_> =
         groups.iter().map(|group| Box::pin(copy_group(copying, &image, group, &ends))).collect();
     stream::iter(copies).buffered(GROUPS_AT_ONCE).collect().await
+}
+
+/// The end of the records that both clusters have. A consumer below the log start could jump to the latest offset.
+fn shared_end(offsets: &LeaderOffsets) -> i64 {
+    let end = offsets.log.high_watermark;
+    offsets.diverged_at.map_or(end, |at| at.max(offsets.log.log_start).min(end)).0
 }
 
 async fn copy_group(
@@ -98,7 +103,9 @@ async fn store(
         wanted.retain(|partition, there| {
             let (source, own) = (offsets[partition].offset, here.get(partition));
             let is_replaced = replaces((there, source), own, seen.get(partition), is_unmarked_own);
-            let left = (is_replaced || own.is_some_and(|own| own.committed == *there)).then(|| there.clone());
+            // A client's commit that only equals the limited offset must survive when the limit rises.
+            let is_equal = own.is_some_and(|own| own.committed == offsets[partition]);
+            let left = (is_replaced || is_equal).then(|| there.clone());
             seen.insert(partition.clone(), LastSync { source, left });
             is_replaced
         });

@@ -90,7 +90,7 @@ async fn offsets_of(context: &MirrorContext, topic: &Topic) -> Vec<(i32, Range<i
     let offsets = group_lag::leader_offsets(&context.group_lag, partitions).await;
     offsets
         .into_iter()
-        .map(|((_, index), it)| (index, it.log_start.0..it.high_watermark.max(it.log_end).0))
+        .map(|((_, index), it)| (index, it.log.log_start.0..it.log.high_watermark.max(it.log.log_end).0))
         .collect()
 }
 

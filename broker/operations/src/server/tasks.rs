@@ -269,6 +269,7 @@ impl BrokerServer {
             groups: Arc::clone(&self.groups),
             group_lag: Arc::clone(&self.group_lag),
             client_quotas: Arc::clone(&self.client_quotas),
+            link_security: self.link_security.clone(),
         })
     }
 

@@ -29,8 +29,10 @@ pub(super) struct CopyFlow {
     pub(super) is_complete: bool,
     /// The number of batches that were forwarded to the source and have not come back yet.
     forwarded: usize,
-    /// The log end offset before the log was emptied to be copied again. Consumers up to that offset must retry.
+    /// The log was emptied, and gets the same records again up to this offset. Consumers up to it must retry.
     copied_again_to: Option<Offset>,
+    /// The leader epoch in which the copy was found to differ from its source, and the first offset that may differ.
+    divergence: Option<Box<(i32, Offset)>>,
     /// The log was cut or emptied, and these followers may still have the old records.
     awaited: Option<Awaited>,
     /// The longest retention before the last change, and the time of that change in milliseconds.
@@ -150,8 +152,8 @@ impl LockedCopy<'_> {
 
     /// Call this before the log is emptied to get the same records again. Consumers retry until their offset is back.
     pub fn expect_same_records(&mut self) {
-        let copy = &mut self.partition.state().copy;
-        copy.copied_again_to = Some(self.status.log_end);
+        let end = self.partition.diverged_at().unwrap_or(self.status.log_end);
+        self.partition.state().copy.copied_again_to = Some(end);
     }
 
     /// Ends the copying, until the write policy lets it resume.
@@ -246,6 +248,19 @@ impl Partition {
         let log = self.log();
         let status = self.copy_status().filter(|status| status.serves_in(leader_epoch))?;
         Some(LockedCopy { partition: self, log, status })
+    }
+
+    /// The offset from which the records of this copy may differ from those that its source has now. The offsets of a
+    /// group mean the same in both clusters only up to there. None if no difference is known.
+    pub fn diverged_at(&self) -> Option<Offset> {
+        let state = self.state();
+        let (leader_epoch, offset) = state.copy.divergence.as_deref()?;
+        (*leader_epoch == state.membership.leader_epoch).then_some(*offset)
+    }
+
+    /// It applies until the leader epoch changes.
+    pub fn set_diverged_at(&self, leader_epoch: i32, offset: Option<Offset>) {
+        self.state().copy.divergence = offset.map(|offset| Box::new((leader_epoch, offset)));
     }
 
     /// Whether followers must still empty their logs. The records are copied again with the same epochs, so a follower

@@ -11,7 +11,7 @@ fn produce(bootstrap: &str, topic: &str, lines: usize) {
     weir_with_input(bootstrap, &["produce", topic], text).out();
 }
 
-fn await_state(here: &str, topic: &str, state: &str, obstacle: &str) {
+pub(super) fn await_state(here: &str, topic: &str, state: &str, obstacle: &str) {
     WAIT.until(&format!("{topic} is {state}"), || {
         let copies = copies(here, "m");
         let report = copies.iter().find(|copy| copy["topic"] == topic).cloned().unwrap_or_default();
@@ -21,7 +21,7 @@ fn await_state(here: &str, topic: &str, state: &str, obstacle: &str) {
     });
 }
 
-fn await_end(here: &str, topic: &str, end: i64) {
+pub(super) fn await_end(here: &str, topic: &str, end: i64) {
     WAIT.until(&format!("{topic} is copied up to {end}"), || {
         let report = copies(here, "m");
         let is_so = report
@@ -34,8 +34,8 @@ fn await_end(here: &str, topic: &str, end: i64) {
 #[test]
 fn divergence_is_reported_and_other_topics_continue() {
     let mut source = Node::start(&[]);
-    let here = Node::start(&[]);
-    let (there, here) = (source.bootstrap(), here.bootstrap());
+    let copy = Node::start(&[]);
+    let (there, here) = (source.bootstrap(), copy.bootstrap());
     for topic in ["overtaken", "anew", "cut", "fine"] {
         weir(&there, &["topic", "create", topic]).out();
         produce(&there, topic, 100);
@@ -62,6 +62,12 @@ fn divergence_is_reported_and_other_topics_continue() {
     await_state(&here, "anew", "diverged", "deleted and recreated");
     await_state(&here, "cut", "diverged", "0 to 99");
     assert_eq!(weir_json(&here, &["mirror", "list"])[0]["state"], "diverged");
+    // Only the overtaken copy has the records that these offsets count.
+    let groups = [("overtaken", 170, 100), ("anew", 5, 0), ("cut", 5, 0)];
+    for (topic, offset, _) in groups {
+        weir(&there, &format!("group reset-offsets {topic} -t {topic} --to-offset {offset} --execute")).out();
+    }
+    groups.iter().for_each(|(group, _, copied)| copy.wait_for_committed_offset(group, *copied));
     let preview = format!("mirror cutover m --from {from} --topic overtaken --accept-differences --dry-run");
     let refused = weir(&here, &preview);
     assert!(refused.code != 0 && refused.err.contains("overtaken-0 is not copied any more"), "{refused:?}");
