@@ -137,7 +137,7 @@ impl Divergence {
     }
 }
 
-/// Explains why a remedy waits for the groups that have passed the offset `at`. The copy begins at `log_start`.
+/// Explains why a remedy waits for the groups that may have passed the offset `at`. The copy begins at `log_start`.
 pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -> String {
     const NAMES_MAX: usize = 10;
     let names: Vec<&str> = groups.iter().take(NAMES_MAX).map(Str::as_str).collect();
@@ -147,12 +147,12 @@ pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -
                 .to_owned()
         }
         false => format!(
-            "the mirror moves back the offsets that it has copied, so stop the groups that remain, and reset them in \
-             this partition with `weir group reset-offsets --to-offset {at}`"
+            "stop them, and reset those that are still named 20 s later with `weir group reset-offsets \
+             --to-offset {at}`, only in this partition"
         ),
     };
     format!(
-        "the source may have other records from offset {at} on, and {} group(s) in this cluster would skip them: {}; {cure}",
+        "the source may have other records from offset {at} on, and {} group(s) in this cluster could skip them: {}; {cure}",
         groups.len(),
         names.join(", ")
     )

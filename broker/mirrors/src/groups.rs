@@ -152,9 +152,9 @@ async fn groups_at_source(copying: &Copying) -> Vec<SourceGroup> {
         Some(error) => logging::debug!(%mirror, %error, "failed to list the groups of the source"),
     }
     let mut found = Vec::new();
-    for (name, (kind, offsets)) in groups {
+    for (name, (listed, offsets)) in groups {
         match offsets {
-            Ok(offsets) => found.push(SourceGroup { name, kind, offsets }),
+            Ok(offsets) => found.push(SourceGroup { name, kind: listed.kind, offsets }),
             Err(error) => log_failure(copying, &name, &error.into()),
         }
     }

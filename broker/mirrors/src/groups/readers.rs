@@ -1,6 +1,6 @@
-//! Finds the groups of this cluster that have passed an offset of a copy.
+//! Finds the groups of this cluster that may have passed an offset of a copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::TopicPartition;
 use host::Instant;
@@ -13,15 +13,20 @@ use super::listing::{self, Listing};
 use crate::MirrorContext;
 use crate::error::SyncError;
 
-/// The groups of each partition, with their offsets.
-type GroupsByPartition = BTreeMap<TopicPartition, Vec<(Str, i64)>>;
+#[derive(Default)]
+struct Readers {
+    /// The groups with members, by topic. They may have read any amount since their last commit.
+    running: BTreeMap<Str, BTreeSet<Str>>,
+    /// The other groups, with their offsets.
+    stopped: BTreeMap<TopicPartition, Vec<(Str, i64)>>,
+}
 
 /// The last reading and its time. It serves all partitions of a fetch, which often diverge together.
 #[derive(Default)]
-pub(crate) struct LocalReaders(tokio::sync::Mutex<Option<(Instant, Option<GroupsByPartition>)>>);
+pub(crate) struct LocalReaders(tokio::sync::Mutex<Option<(Instant, Option<Readers>)>>);
 
 impl LocalReaders {
-    /// The groups whose offset was above `offset` at some time after `since`. None if some groups cannot be read.
+    /// The groups that were running or above `offset` at some time after `since`. None if some groups cannot be read.
     pub(crate) async fn beyond(
         &self,
         context: &MirrorContext,
@@ -37,12 +42,15 @@ impl LocalReaders {
             });
             *last = Some((now, groups.ok()));
         }
-        let groups = last.as_ref()?.1.as_ref()?.get(partition).into_iter().flatten();
-        Some(groups.filter(|(_, committed)| *committed > offset.0).map(|(name, _)| name.clone()).collect())
+        let Readers { running, stopped } = last.as_ref()?.1.as_ref()?;
+        let beyond =
+            stopped.get(partition).into_iter().flatten().filter(|(_, committed)| *committed > offset.0);
+        let running = running.get(&partition.0).into_iter().flatten();
+        Some(running.chain(beyond.map(|(name, _)| name)).cloned().collect())
     }
 }
 
-async fn read(context: &MirrorContext) -> Result<GroupsByPartition, SyncError> {
+async fn read(context: &MirrorContext) -> Result<Readers, SyncError> {
     let image = context.metadata.applied();
     let own = image.cluster.broker(context.config.node_id);
     let endpoint = own.and_then(|own| own.listener(&context.config.inter_broker_listener));
@@ -57,11 +65,15 @@ async fn read(context: &MirrorContext) -> Result<GroupsByPartition, SyncError> {
     if shards.is_some_and(|topic| topic.partitions.values().any(|it| !brokers.contains_key(&it.leader))) {
         return Err(SyncError::UnknownGroups);
     }
-    let mut by_partition = GroupsByPartition::new();
-    for (name, (_, offsets)) in groups {
+    let mut readers = Readers::default();
+    for (name, (listed, offsets)) in groups {
         for (partition, committed) in offsets? {
-            by_partition.entry(partition).or_default().push((name.clone(), committed.offset));
+            if listed.has_members {
+                readers.running.entry(partition.0).or_default().insert(name.clone());
+            } else {
+                readers.stopped.entry(partition).or_default().push((name.clone(), committed.offset));
+            }
         }
     }
-    Ok(by_partition)
+    Ok(readers)
 }

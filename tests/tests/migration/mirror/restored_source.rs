@@ -1,11 +1,14 @@
 //! Tests groups and replicas of a copy whose source returns from a disk snapshot, and reuses offsets and leader epochs.
 
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
 use serde_json::json;
 
 use super::divergence::{await_end, await_state};
 use super::{await_round_of_offsets, source_file};
 use tests::command::{Cli, weir_with_input};
-use tests::process::{CLUSTER_ID, Node};
+use tests::process::{CLUSTER_ID, Node, runtimes, signal};
 
 /// Writes the numbers in batches of ten.
 fn produce(source: &Cli, topic: &str, numbers: std::ops::Range<u32>) {
@@ -82,7 +85,7 @@ fn replace_records(setting: &str, is_longer: bool) {
     let (leader, follower) = (leader as usize - 1, leader as usize % 3);
     copy[follower].stop();
     here.run(&format!("config set mirror m on.divergence={setting}")).out();
-    let obstacle = "from offset 30 on, and 1 group(s) in this cluster would skip them: moved;";
+    let obstacle = "from offset 30 on, and 1 group(s) in this cluster could skip them: moved;";
     await_state(&here.0, "t", "diverged", obstacle);
     here.assert_fails(&format!("mirror verify m --from {from}"), obstacle);
 
@@ -129,4 +132,39 @@ fn a_copy_that_begins_after_the_divergence_must_be_deleted() {
     await_end(&here.0, "t", 80);
     copy[0].wait_for_committed_offset("stays", 70);
     assert_eq!(here.consume("t --group moved --from earliest --exit-at-end").len(), 80);
+}
+
+#[test]
+fn a_new_copy_waits_for_a_member_that_has_read_more_than_it_has_committed() {
+    if !runtimes::have("kcat") {
+        return;
+    }
+    let (source, copy, _) = lose_records(0);
+    let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&copy)));
+    reset(&here, "moved", 20);
+    let mut kcat = Command::new("timeout");
+    kcat.args([
+        "120",
+        "kcat",
+        "-b",
+        &here.0,
+        "-G",
+        "moved",
+        "-q",
+        "-u",
+        "-X",
+        "enable.auto.offset.store=false",
+    ]);
+    let mut member =
+        kcat.args(["-X", "enable.auto.commit=false", "t"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(member.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap() == "59"));
+    produce(&there, "t", 130..180);
+    here.run("config set mirror m on.divergence=restart").out();
+    await_state(&here.0, "t", "diverged", "1 group(s) in this cluster could skip them: moved;");
+    assert_eq!(copy[0].committed_offset("moved"), Some(20));
+    signal(member.id(), "-TERM");
+    member.wait().unwrap();
+    await_end(&here.0, "t", 80);
+    assert_eq!(here.consume("t --group moved --exit-at-end"), Vec::from_iter((20..30).chain(130..180)));
 }
