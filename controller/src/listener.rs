@@ -23,7 +23,7 @@ pub(crate) async fn listen(
     config: &ControllerConfig,
     security: &mut NodeSecurity,
 ) -> Result<Listening, StartError> {
-    let authorizer = security.authorizer()?;
+    let authorizer = security.controller_authorizer()?;
     let quotas = ConnectionQuotas::unlimited();
     let budget = FrameBudget::new(bounds::REQUEST_BYTES_IN_FLIGHT_MAX);
     let mut servers = Vec::new();

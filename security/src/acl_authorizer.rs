@@ -44,6 +44,8 @@ pub fn rules(properties: &BTreeMap<String, String>) -> Result<Rules, String> {
 pub(crate) struct AclAuthorizer {
     pub(crate) rules: Rules,
     pub(crate) metadata: Arc<dyn Metadata>,
+    /// Whether it serves the listeners of a controller.
+    pub(crate) is_of_controller: bool,
 }
 
 fn requester(context: &Context) -> Requester<'_> {
@@ -52,14 +54,22 @@ fn requester(context: &Context) -> Requester<'_> {
 
 /// What a broker does for the cluster or its schema registry. ClusterAction is enough for it: with that permission, a node
 /// can already act as any user.
-fn is_work_of_broker(context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+fn is_work_of_broker(
+    context: &Context,
+    operation: Operation,
+    resource: Resource<'_>,
+    is_at_controller: bool,
+) -> bool {
+    let is_broker = context.client_id.as_deref() == Some(crate::BROKER_CLIENT_ID);
     let is_topic = resource.resource_type == ResourceType::Topic && resource.name == crate::SCHEMAS_TOPIC;
     let is_registry = context.client_id.as_deref() == Some(crate::REGISTRY_CLIENT_ID);
     match operation {
+        // A mirror changes topics, ACLs and quotas.
+        _ if is_broker && is_at_controller && !context.is_forwarded() => true,
         Operation::Create => is_topic && !context.is_forwarded(),
         Operation::Read | Operation::Write => is_topic && is_registry,
         // A hidden transaction would look as if it hung, and a hidden group as if it needed no records.
-        Operation::Describe if context.client_id.as_deref() == Some(crate::BROKER_CLIENT_ID) => true,
+        Operation::Describe if is_broker => true,
         Operation::Describe => (is_topic || context.key == ApiKey::ListGroups) && is_registry,
         _ => false,
     }
@@ -72,7 +82,7 @@ impl wire::Authorizer for AclAuthorizer {
             acls::authorize(&acls, &self.rules, requester(context), operation, resource)
         };
         let reason = allows(operation, resource)
-            || is_work_of_broker(context, operation, resource)
+            || is_work_of_broker(context, operation, resource, self.is_of_controller)
                 && allows(Operation::ClusterAction, Resource::CLUSTER);
         if !reason {
             let principal = &context.principal;

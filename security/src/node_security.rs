@@ -254,14 +254,24 @@ impl NodeSecurity {
         Ok(security)
     }
 
-    /// This node's authorizer.
+    /// The authorizer for the listeners of this node's broker.
     ///
     /// # Errors
     /// The settings are invalid.
     pub fn authorizer(&self) -> Result<Arc<dyn Authorizer>, Unsecured> {
+        self.new_authorizer(false)
+    }
+
+    /// Like `authorizer`, for the listeners of a controller.
+    pub fn controller_authorizer(&self) -> Result<Arc<dyn Authorizer>, Unsecured> {
+        self.new_authorizer(true)
+    }
+
+    fn new_authorizer(&self, is_of_controller: bool) -> Result<Arc<dyn Authorizer>, Unsecured> {
+        let metadata = Arc::clone(&self.settings.metadata);
         match rules(&self.settings.properties).map_err(Unsecured::Authorizer)? {
             Rules::None => Ok(Arc::new(AllowAll)),
-            rules => Ok(Arc::new(AclAuthorizer { rules, metadata: Arc::clone(&self.settings.metadata) })),
+            rules => Ok(Arc::new(AclAuthorizer { rules, metadata, is_of_controller })),
         }
     }
 

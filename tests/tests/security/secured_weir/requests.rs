@@ -111,17 +111,27 @@ fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_groups() {
 }
 
 #[test]
-fn a_broker_needs_only_cluster_action_to_copy_the_offsets_of_partitions_that_others_lead() {
+fn a_broker_needs_only_cluster_action_to_run_a_mirror() {
     let settings =
         [CLUSTER_ID, "authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"];
     let (source, nodes) = (Node::start(&[]), Node::cluster(3, &settings));
     let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&nodes)));
-    there.create("t", 1);
-    there.produce("t", 0..10);
     let from = source.dir.path().join("source.properties");
     std::fs::write(&from, format!("bootstrap.servers={}\n", there.0)).unwrap();
-    here.run(&format!("mirror create m --from {} --topics t", from.display())).out();
-    here.run(&format!("mirror verify m --from {} --wait --accept-differences", from.display())).out();
+    here.run("acl add --allow-principal User:* --cluster --topic * --operation all").out();
+    // These mirrors have different owners. One may be the active controller, whose own broker needs no permission.
+    for name in ["t", "u"] {
+        here.run(&format!("mirror create {name} --from {} --topics {name}", from.display())).out();
+    }
+    here.run("acl add --deny-principal User:* --cluster --topic t --topic u --operation create").out();
+    let body = json!({"topics": [{"name": "t", "numPartitions": 1, "replicationFactor": 1}]});
+    let created = send(&nodes[0], "weir-transactions", (ApiKey::CreateTopics, 5), &body);
+    assert_eq!(created["topics"][0]["errorCode"], 29, "a client gains nothing by the id of brokers");
+    for topic in ["t", "u"] {
+        there.create(topic, 1);
+        there.produce(topic, 0..10);
+        here.await_rows(&format!("topic offsets {topic}"), &["latest"], &json!([[5], [5]]));
+    }
     let leaders = here.rows("topic describe t", &["leader"]);
     assert_ne!(leaders[0], leaders[1], "the coordinator must ask another broker");
     here.run("acl add --deny-principal User:ANONYMOUS --operation describe --topic t").out();
