@@ -139,8 +139,6 @@ impl Divergence {
 
 /// Explains why a remedy waits for the groups that may have passed the offset `at`. The copy begins at `log_start`.
 pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -> String {
-    const NAMES_MAX: usize = 10;
-    let names: Vec<&str> = groups.iter().take(NAMES_MAX).map(Str::as_str).collect();
     let cure = match at < log_start {
         true => {
             "they cannot be reset that far, so stop them and delete the copy, and the mirror recreates it"
@@ -154,8 +152,23 @@ pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -
     format!(
         "the source may have other records from offset {at} on, and {} group(s) in this cluster could skip them: {}; {cure}",
         groups.len(),
-        names.join(", ")
+        first_names(groups)
     )
+}
+
+/// Explains why the copy of a recreated topic waits for the groups that are reading it.
+pub(super) fn groups_in_recreated_topic(groups: &[Str]) -> String {
+    format!(
+        "it was recreated at the source, and {} group(s) in this cluster could skip its new records: {}; stop them, and \
+         reset them with `weir group reset-offsets --to-earliest` when the topic is being copied again",
+        groups.len(),
+        first_names(groups)
+    )
+}
+
+fn first_names(groups: &[Str]) -> String {
+    const NAMES_MAX: usize = 10;
+    groups.iter().take(NAMES_MAX).map(Str::as_str).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

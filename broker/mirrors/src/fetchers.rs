@@ -120,7 +120,7 @@ pub(super) fn source_topic<'v>(
     {
         return Err(CopyState::Diverged(format!(
             "the topic was deleted and recreated at the source (id {recorded}, now {}): delete the \
-             copy so that the mirror recreates it",
+             copy so that the mirror recreates it; as at the source, groups then lose their offsets in it",
             topic.id
         )));
     }

@@ -11,6 +11,7 @@ use metadata::copying::{self, TOPICS_PER_REQUEST_MAX};
 use metadata::mirrors::copies::{LocalCopy, is_copied};
 use metadata::mirrors::{OnDivergence, TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use metadata::{ConfigResource, Image, Mirror, Topic};
+use protocol::ids::Offset;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -24,6 +25,7 @@ use protocol::{CollectMap, ErrorCode, InternalTopic, Str, Uuid, bounds};
 use replica::cluster::auto_creation;
 
 use super::copying::Copying;
+use super::divergence::groups_in_recreated_topic;
 use super::validation::{TopicConfigs, ValidationFilter};
 use crate::error::SyncError;
 
@@ -78,7 +80,7 @@ impl TopicSync {
         create(copying, image, &missing, &mut self.validation, &mut refused).await?;
         extend(copying, &copies, &mut refused).await?;
         if copying.mirror.on_divergence == OnDivergence::Restart {
-            delete_former(copying, image, &copies).await?;
+            Box::pin(delete_former(copying, image, &copies, &mut refused)).await?;
         }
         let now = copying.context.host.clock().now();
         let is_due = self.configs_compared.is_none_or(|at| now - at >= bounds::MIRROR_CONFIGS_INTERVAL);
@@ -245,22 +247,28 @@ async fn extend(
     Ok(())
 }
 
-/// Deletes the copies of topics that were recreated at the source. The next refresh creates them again.
+/// Deletes the copies of topics that were recreated at the source. The next refresh creates them again. A copy stays while
+/// a group reads it, because its members would continue at their positions in the new topic.
 async fn delete_former(
     copying: &Copying,
     image: &Image,
     copies: &[(&MetadataResponseTopic, &Topic)],
+    refused: &mut Refused,
 ) -> Result<(), SyncError> {
     let is_former = |(topic, own): &&(&MetadataResponseTopic, &Topic)| {
         let recorded = image.configs.value(&ConfigResource::topic(&own.name), TOPIC_SOURCE_ID);
         let recorded = recorded.and_then(|id| id.parse::<Uuid>().ok()).unwrap_or_default();
         !recorded.is_zero() && !topic.topic_id.is_zero() && recorded != topic.topic_id
     };
-    let topics: Vec<DeleteTopicState> = copies
-        .iter()
-        .filter(is_former)
-        .map(|(_, own)| DeleteTopicState { name: None, topic_id: own.id, ..Default::default() })
-        .collect();
+    let (mut topics, now) = (Vec::new(), copying.context.host.clock().now());
+    for (_, own) in copies.iter().filter(is_former) {
+        let partition = (own.name.clone(), 0);
+        let running = copying.readers.beyond(&copying.context, &partition, Offset(i64::MAX), now).await;
+        match running.ok_or(SyncError::UnknownGroups)?.as_slice() {
+            [] => topics.push(DeleteTopicState { name: None, topic_id: own.id, ..Default::default() }),
+            groups => drop(refused.insert(own.name.clone(), groups_in_recreated_topic(groups))),
+        }
+    }
     if topics.is_empty() {
         return Ok(());
     }

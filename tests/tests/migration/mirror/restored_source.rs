@@ -1,14 +1,15 @@
 //! Tests groups and replicas of a copy whose source returns from a disk snapshot, and reuses offsets and leader epochs.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
 
 use super::divergence::{await_end, await_state};
-use super::{await_round_of_offsets, source_file};
+use super::{WAIT, await_round_of_offsets, source_file};
 use tests::command::{Cli, weir_with_input};
 use tests::process::{CLUSTER_ID, Node, runtimes, signal};
+use tests::wait::ensure;
 
 /// Writes the numbers in batches of ten.
 fn produce(source: &Cli, topic: &str, numbers: std::ops::Range<u32>) {
@@ -134,20 +135,15 @@ fn a_copy_that_begins_after_the_divergence_must_be_deleted() {
     assert_eq!(here.consume("t --group moved --from earliest --exit-at-end").len(), 80);
 }
 
-#[test]
-fn a_new_copy_waits_for_a_member_that_has_read_more_than_it_has_committed() {
-    if !runtimes::have("kcat") {
-        return;
-    }
-    let (source, copy, _) = lose_records(0);
-    let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&copy)));
-    reset(&here, "moved", 20);
+/// Starts a member of the group `moved` at offset 20, and waits until it has read all records.
+fn read_without_commits(copy: &Cli) -> Child {
+    reset(copy, "moved", 20);
     let mut kcat = Command::new("timeout");
     kcat.args([
         "120",
         "kcat",
         "-b",
-        &here.0,
+        &copy.0,
         "-G",
         "moved",
         "-q",
@@ -157,14 +153,51 @@ fn a_new_copy_waits_for_a_member_that_has_read_more_than_it_has_committed() {
     ]);
     let mut member =
         kcat.args(["-X", "enable.auto.commit=false", "t"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(member.stdout.take().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap() == "59"));
+    assert!(BufReader::new(member.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap() == "59"));
+    member
+}
+
+fn stop(mut member: Child) {
+    signal(member.id(), "-TERM");
+    member.wait().unwrap();
+}
+
+#[test]
+fn the_copy_of_a_recreated_topic_stays_while_a_group_reads_it() {
+    if !runtimes::have("kcat") {
+        return;
+    }
+    let (source, copy, _) = lose_records(0);
+    let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&copy)));
+    let member = read_without_commits(&here);
+    there.run("topic delete t --force").out();
+    produce(&there, "t", 100..180);
+    here.run("config set mirror m on.divergence=restart").out();
+    WAIT.until("the group is named", || {
+        let described = here.run("mirror describe m");
+        ensure(
+            format!("{described:?}").contains("could skip its new records: moved;"),
+            format!("{described:?}"),
+        )
+    });
+    assert_eq!(here.consume("t --from earliest --exit-at-end"), Vec::from_iter(0..60));
+    stop(member);
+    await_end(&here.0, "t", 80);
+}
+
+#[test]
+fn a_new_copy_waits_for_a_member_that_has_read_more_than_it_has_committed() {
+    if !runtimes::have("kcat") {
+        return;
+    }
+    let (source, copy, _) = lose_records(0);
+    let (there, here) = (Cli(source.bootstrap()), Cli(Node::bootstrap_of(&copy)));
+    let member = read_without_commits(&here);
     produce(&there, "t", 130..180);
     here.run("config set mirror m on.divergence=restart").out();
     await_state(&here.0, "t", "diverged", "1 group(s) in this cluster could skip them: moved;");
     assert_eq!(copy[0].committed_offset("moved"), Some(20));
-    signal(member.id(), "-TERM");
-    member.wait().unwrap();
+    stop(member);
     await_end(&here.0, "t", 80);
     assert_eq!(here.consume("t --group moved --exit-at-end"), Vec::from_iter((20..30).chain(130..180)));
 }
