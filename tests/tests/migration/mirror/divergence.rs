@@ -204,6 +204,26 @@ fn a_truncated_copy_reports_its_end_before_it_gets_new_records() {
 }
 
 #[test]
+fn a_paused_copy_with_more_records_than_its_source_is_not_equal() {
+    let (mut source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
+    produce(&there.0, "cut", 10);
+    source.stop();
+    source.back_up();
+    source.launch();
+    produce(&there.0, "cut", 10);
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics cut")).out();
+    await_end(&here.0, "cut", 20);
+    here.run("mirror pause m").out();
+    source.stop();
+    source.restore();
+    source.launch();
+    let difference = "cut-0 differs from the source at offset 10: the source ends there, but the copy at 20";
+    here.assert_fails(&format!("mirror verify m --from {from}"), difference);
+}
+
+#[test]
 fn a_copy_with_more_partitions_than_its_source_is_named() {
     let (mut source, copy) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));

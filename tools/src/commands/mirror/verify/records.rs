@@ -159,8 +159,9 @@ async fn compare_from(
     before: Verified,
     (source_start, copy_start): (i64, i64),
 ) -> Result<Compared, String> {
-    let source_end = offset(source, key, LATEST).await?;
-    let to = source_end.min(offset(copy, key, LATEST).await?);
+    // The copy comes first, so that it is ahead only if the source has lost records.
+    let (copy_end, source_end) = (offset(copy, key, LATEST).await?, offset(source, key, LATEST).await?);
+    let to = source_end.min(copy_end);
     // A log that was truncated, restored or compacted since is compared from the beginning.
     let is_unchanged = before.next <= source_start.max(copy_start) || {
         let last = last_batches(source, copy, key, before.next).await.map_err(to_message)?;
@@ -190,7 +191,12 @@ async fn compare_from(
         ));
         return Ok(found);
     }
-    compare_batches(original, copied, is_compacted, found).await
+    let mut found = compare_batches(original, copied, is_compacted, found).await?;
+    if copy_end > source_end {
+        let lost = format!("at offset {source_end}: the source ends there, but the copy at {copy_end}");
+        found.difference.get_or_insert(lost);
+    }
+    Ok(found)
 }
 
 async fn compare_batches(
