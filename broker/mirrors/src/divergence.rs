@@ -113,7 +113,8 @@ impl Divergence {
         match self {
             Divergence::BeginsLater { start } => format!("the source begins at {start}"),
             Divergence::Overtaken { from, start } => format!(
-                "the source has deleted offsets {from} to {} before they were copied (retention); {CURE}",
+                "the source has deleted offsets {from} to {} before they were copied (retention); {CURE}; after restart, \
+                 groups start where auto.offset.reset says, as they would at the source",
                 start.0 - 1
             ),
             Divergence::Cut { end, here } => format!(
