@@ -142,7 +142,7 @@ impl Divergence {
 pub(super) fn groups_in_the_way(groups: &[Str], at: Offset, log_start: Offset) -> String {
     let cure = match at < log_start {
         true => {
-            "they cannot be reset that far, so stop them and delete the copy, and the mirror recreates it"
+            "they cannot be reset that far, so stop them, delete the copy, and reset them when the mirror has recreated it"
                 .to_owned()
         }
         false => format!(

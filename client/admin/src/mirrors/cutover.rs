@@ -458,7 +458,8 @@ impl<'a> Cutover<'a> {
 /// The error for a copy that cannot continue the log of its source.
 fn cannot_catch_up(topic: &Str, why: String) -> AdminError {
     let advice = format!(
-        "; delete the copy, or keep it with --source-is-lost --topic {topic} and check the offsets of its groups"
+        "; delete the copy and the offsets of its groups, or keep it with --source-is-lost --topic {topic} in place of \
+         --from, and check these offsets. If the source has the topic, on.divergence=restart copies it again"
     );
     AdminError::new(ErrorKind::Conflict, why).about(format!("topic {topic}")).with_advice(&advice)
 }
