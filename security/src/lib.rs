@@ -32,7 +32,7 @@ use std::sync::Arc;
 use metadata::{Acls, Configs, DelegationTokens, Image, ScramCredentials};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::BoxFuture;
-use wire::client::ClientSecurity;
+use wire::client::{ClientSecurity, NodeOptions};
 use wire::{Context, Operation, Resource};
 
 pub use acl_authorizer::rules;
@@ -90,6 +90,13 @@ pub const DELIVERY_CLIENT_ID: &str = "weir-delivery";
 
 /// The client id with which brokers send requests to each other.
 pub const BROKER_CLIENT_ID: &str = "weir-transactions";
+
+/// The options with which other nodes recognize a client as a broker.
+pub fn broker_options(security: Option<ClientSecurity>) -> NodeOptions {
+    let mut options = NodeOptions { security, ..NodeOptions::default() };
+    options.connection.client_id = Some(Str::from_static(BROKER_CLIENT_ID));
+    options
+}
 
 /// Whether another broker has sent the request.
 pub fn is_from_broker(context: &Context) -> bool {

@@ -12,8 +12,7 @@ use tokio::sync::Notify;
 use wire::client::{Cluster, NodeOptions};
 
 use super::MirrorContext;
-use super::group_progress::Arrivals;
-use super::groups::readers::LocalReaders;
+use super::group_progress::{Arrivals, LocalReaders};
 use super::rate_limit::{RateLimit, Turn};
 use super::source::{cluster, node_options};
 use super::status::MirrorStatus;

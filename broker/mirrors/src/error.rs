@@ -1,14 +1,10 @@
 //! Why a step of a mirror has failed, or has to wait.
 
-use std::time::Duration;
-
 use metadata::pair::calls::Failure;
 use protocol::ErrorCode;
 use wire::client::{CallError, ClusterError, SecurityError};
 
-use super::local_copy::MirrorError;
 use super::source::to_message;
-use super::status::CopyState;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
@@ -59,26 +55,4 @@ pub enum SyncError {
     UnknownAge,
     #[error("{0}: grant DESCRIBE_CONFIGS there")]
     ConfigsDenied(ErrorCode),
-}
-
-/// Why a copy made no progress.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NotCopied {
-    #[error("the source returned {0}")]
-    Refused(ErrorCode),
-    #[error("{}", to_message(.0))]
-    NoResponse(#[from] ClusterError),
-    #[error("the source returned no offsets")]
-    NoOffsets,
-    #[error(transparent)]
-    Local(#[from] MirrorError),
-    /// With the time until the next attempt.
-    #[error("{}", .0.obstacle())]
-    Stopped(CopyState, Duration),
-    #[error(
-        "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
-    )]
-    UnknownPause,
-    #[error("the copy has outdated records, and they are copied again when all its replicas are back")]
-    ReplicaMissing,
 }

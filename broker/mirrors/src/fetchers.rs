@@ -31,11 +31,10 @@ use super::fetch::{self, CopyItem, SourceFailure, SourceLink};
 use super::log_start::LogStarts;
 use super::missed_tombstones::is_outdated;
 use super::rate_limit::{self, Turn};
-use super::realignment::{Skip, copy_again, mend, out_of_range};
+use super::realignment::{NotCopied, Skip, copy_again, mend, out_of_range};
 use super::replaced_records::ComparedCopies;
 use super::source::is_denied;
 use super::status::CopyState;
-use crate::error::NotCopied;
 use crate::local_copy::{self, MirrorError, MirroredRecords};
 
 /// For a copy that has not received records yet.

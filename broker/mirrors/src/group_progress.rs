@@ -1,6 +1,6 @@
-//! What a mirror remembers about the groups whose offsets it copies.
+//! What a mirror remembers about groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::TopicPartition;
 use host::{Instant, Mutex};
@@ -22,6 +22,19 @@ pub(super) type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
 pub(super) struct GroupOffsets(pub(super) Mutex<LastSyncs>);
+
+/// The groups of this cluster.
+#[derive(Default)]
+pub(super) struct Readers {
+    /// The groups with members, by topic. They may have read any amount since their last commit.
+    pub(super) running: BTreeMap<Str, BTreeSet<Str>>,
+    /// The other groups, with their offsets.
+    pub(super) stopped: BTreeMap<TopicPartition, Vec<(Str, i64)>>,
+}
+
+/// The last reading and its time. It serves all partitions of a fetch, which often diverge together.
+#[derive(Default)]
+pub(super) struct LocalReaders(pub(super) tokio::sync::Mutex<Option<(Instant, Option<Readers>)>>);
 
 /// A group that waits for its offsets.
 pub(super) struct WaitingGroup {

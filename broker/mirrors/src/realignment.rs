@@ -2,16 +2,20 @@
 //!
 //! **Invariant:** an offset gets another record only while no group has passed it, and while all replicas take part.
 
-use protocol::bounds;
+use std::time::Duration;
+
 use protocol::ids::{Offset, PartitionId};
+use protocol::{ErrorCode, bounds};
+use wire::client::ClusterError;
 
 use super::copying::Copying;
 use super::divergence::{Divergence, Remedy, groups_in_the_way};
 use super::fetch::CopyItem;
+use super::groups::readers;
 use super::replaced_records::{equal_until, first_replaced};
+use super::source::to_message;
 use super::status::CopyState;
-use crate::error::NotCopied;
-use crate::local_copy;
+use crate::local_copy::{self, MirrorError};
 
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -19,6 +23,28 @@ const WAIT_DOUBLINGS_MAX: u32 = 8;
 
 /// The offset at which a copy resumes after a gap.
 pub(super) type Skip = Option<(PartitionId, Offset)>;
+
+/// Why a copy made no progress.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotCopied {
+    #[error("the source returned {0}")]
+    Refused(ErrorCode),
+    #[error("{}", to_message(.0))]
+    NoResponse(#[from] ClusterError),
+    #[error("the source returned no offsets")]
+    NoOffsets,
+    #[error(transparent)]
+    Local(#[from] MirrorError),
+    /// With the time until the next attempt.
+    #[error("{}", .0.obstacle())]
+    Stopped(CopyState, Duration),
+    #[error(
+        "cannot determine how long the copy was paused: the time is not confirmed or the log is unreadable"
+    )]
+    UnknownPause,
+    #[error("the copy has outdated records, and they are copied again when all its replicas are back")]
+    ReplicaMissing,
+}
 
 /// Empties an outdated copy, whose source begins at `start`.
 pub(super) async fn copy_again(copying: &Copying, item: &CopyItem, start: Offset) -> Result<Skip, NotCopied> {
@@ -120,7 +146,7 @@ async fn check_groups(copying: &Copying, item: &CopyItem, source_start: Offset) 
     let partition = &item.followed.partition;
     let Some(at) = partition.diverged_at().map(|at| at.max(source_start)) else { return Ok(()) };
     let key = (partition.topic.clone(), partition.id.partition);
-    let why = match copying.readers.beyond(&copying.context, &key, at, item.requested_at).await.as_deref() {
+    let why = match readers::beyond(copying, &key, at, item.requested_at).await.as_deref() {
         Some([]) => return Ok(()),
         Some(groups) => groups_in_the_way(groups, at, partition.offsets().log_start),
         None => format!(

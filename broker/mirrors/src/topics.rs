@@ -26,6 +26,7 @@ use replica::cluster::auto_creation;
 
 use super::copying::Copying;
 use super::divergence::groups_in_recreated_topic;
+use super::groups::readers;
 use super::validation::{TopicConfigs, ValidationFilter};
 use crate::error::SyncError;
 
@@ -263,7 +264,7 @@ async fn delete_former(
     let (mut topics, now) = (Vec::new(), copying.context.host.clock().now());
     for (_, own) in copies.iter().filter(is_former) {
         let partition = (own.name.clone(), 0);
-        let running = copying.readers.beyond(&copying.context, &partition, Offset(i64::MAX), now).await;
+        let running = readers::beyond(copying, &partition, Offset(i64::MAX), now).await;
         match running.ok_or(SyncError::UnknownGroups)?.as_slice() {
             [] => topics.push(DeleteTopicState { name: None, topic_id: own.id, ..Default::default() }),
             groups => drop(refused.insert(own.name.clone(), groups_in_recreated_topic(groups))),

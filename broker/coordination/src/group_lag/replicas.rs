@@ -12,7 +12,7 @@ use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, Un
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{CollectMap, ErrorCode, Str, bounds};
 use replica::partition::{Offsets, Partition, Rest, Role, Unread};
-use replica::replication::peers::broker_options;
+use security::broker_options;
 use wire::client::{Node, Target};
 
 use super::backlog::{Backlog, GroupPosition, Lookups};

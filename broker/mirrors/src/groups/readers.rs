@@ -1,53 +1,38 @@
 //! Finds the groups of this cluster that may have passed an offset of a copy.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use coordinator::TopicPartition;
 use host::Instant;
 use protocol::ids::Offset;
 use protocol::{InternalTopic, Str};
-use replica::replication::peers::broker_options;
+use security::broker_options;
 use wire::client::{Cluster, ClusterOptions};
 
 use super::listing::{self, Listing};
 use crate::MirrorContext;
+use crate::copying::Copying;
 use crate::error::SyncError;
+use crate::group_progress::Readers;
 
-#[derive(Default)]
-struct Readers {
-    /// The groups with members, by topic. They may have read any amount since their last commit.
-    running: BTreeMap<Str, BTreeSet<Str>>,
-    /// The other groups, with their offsets.
-    stopped: BTreeMap<TopicPartition, Vec<(Str, i64)>>,
-}
-
-/// The last reading and its time. It serves all partitions of a fetch, which often diverge together.
-#[derive(Default)]
-pub(crate) struct LocalReaders(tokio::sync::Mutex<Option<(Instant, Option<Readers>)>>);
-
-impl LocalReaders {
-    /// The groups that were running or above `offset` at some time after `since`. None if some groups cannot be read.
-    pub(crate) async fn beyond(
-        &self,
-        context: &MirrorContext,
-        partition: &TopicPartition,
-        offset: Offset,
-        since: Instant,
-    ) -> Option<Vec<Str>> {
-        let mut last = self.0.lock().await;
-        if last.as_ref().is_none_or(|(read_at, _)| *read_at < since) {
-            let now = context.host.clock().now();
-            let groups = Box::pin(read(context)).await.inspect_err(|why| {
-                logging::info!(why = why.to_string(), "cannot read the groups of this cluster for a mirror");
-            });
-            *last = Some((now, groups.ok()));
-        }
-        let Readers { running, stopped } = last.as_ref()?.1.as_ref()?;
-        let beyond =
-            stopped.get(partition).into_iter().flatten().filter(|(_, committed)| *committed > offset.0);
-        let running = running.get(&partition.0).into_iter().flatten();
-        Some(running.chain(beyond.map(|(name, _)| name)).cloned().collect())
+/// The groups that were running or above `offset` at some time after `since`. None if some groups cannot be read.
+pub(crate) async fn beyond(
+    copying: &Copying,
+    partition: &TopicPartition,
+    offset: Offset,
+    since: Instant,
+) -> Option<Vec<Str>> {
+    let context = &copying.context;
+    let mut last = copying.readers.0.lock().await;
+    if last.as_ref().is_none_or(|(read_at, _)| *read_at < since) {
+        let now = context.host.clock().now();
+        let groups = Box::pin(read(context)).await.inspect_err(|why| {
+            logging::info!(why = why.to_string(), "cannot read the groups of this cluster for a mirror");
+        });
+        *last = Some((now, groups.ok()));
     }
+    let Readers { running, stopped } = last.as_ref()?.1.as_ref()?;
+    let beyond = stopped.get(partition).into_iter().flatten().filter(|(_, committed)| *committed > offset.0);
+    let running = running.get(&partition.0).into_iter().flatten();
+    Some(running.chain(beyond.map(|(name, _)| name)).cloned().collect())
 }
 
 async fn read(context: &MirrorContext) -> Result<Readers, SyncError> {

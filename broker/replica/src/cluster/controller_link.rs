@@ -36,8 +36,6 @@ use protocol::{CollectMap, ErrorCode, Request, bounds};
 use tokio::sync::{Notify, watch};
 use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target};
 
-use crate::replication::peers::broker_options;
-
 pub use follower::follow;
 pub use heartbeat::{beat, leave};
 pub use registration::Identity;
@@ -159,7 +157,7 @@ impl ControllerLink {
             overlaps_connections: true,
             reconnect_wait_min: bounds::CONTROLLER_RETRY_WAIT,
             reconnect_wait_max: bounds::CONTROLLER_RETRY_WAIT_MAX,
-            ..broker_options(security)
+            ..security::broker_options(security)
         };
         let known = |target: &Target| KnownController::new(host, target, &options, true);
         let lines: BTreeMap<i32, KnownController> =

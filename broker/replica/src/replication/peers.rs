@@ -45,16 +45,9 @@ pub struct Peers {
     copy_growth: TimeoutGrowth,
 }
 
-/// The options with which other brokers recognize a client as a broker.
-pub fn broker_options(security: Option<ClientSecurity>) -> NodeOptions {
-    let mut options = NodeOptions { security, ..NodeOptions::default() };
-    options.connection.client_id = Some(Str::from_static(security::BROKER_CLIENT_ID));
-    options
-}
-
 impl Peers {
     pub fn new(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
-        let mut options = broker_options(security);
+        let mut options = security::broker_options(security);
         // With transaction version 1, a marker that arrives after its retry would end the next transaction.
         options.connection.resets_on_close = true;
         Peers { logs: logs.clone(), options, by_id: Mutex::default(), copy_growth: TimeoutGrowth::default() }
