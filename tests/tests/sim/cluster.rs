@@ -65,6 +65,12 @@ fn sim_cluster_keeps_its_promises() {
     );
 }
 
+/// With this seed, a power failure empties a log that is about to move to another log dir.
+#[test]
+fn an_interrupted_move_does_not_look_like_a_lost_directory() {
+    assert_eq!(seeds::outcome(run, 1_799_440_030, Broken::default()).broken, [""; 0]);
+}
+
 /// Asserts that some seed detects the injected bug through the expected invariant.
 #[track_caller]
 fn find(pinned_seed: u64, broken: Broken, promise: &str) {

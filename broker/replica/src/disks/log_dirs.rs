@@ -288,6 +288,14 @@ impl LogDirs {
         (!dirs.is_empty()).then(|| Arc::clone(&self.dirs[dirs.remove(counts)]))
     }
 
+    /// Whether the directory of a log with records was gone at startup. Its replica is now in `log_dir`.
+    pub(crate) fn has_lost(&self, topic: &str, id: PartitionId, log_dir: &Path) -> bool {
+        // The checkpoints of another dir also name a log that was about to move there.
+        let was_found = self.found.lock().contains_key(&(topic.to_owned(), id.partition));
+        let mut dirs = self.all().filter(|dir| !was_found || dir.files.path() == log_dir);
+        dirs.any(|dir| dir.files.has_lost(topic, id.partition, id.topic_id))
+    }
+
     /// Whether the id belongs to a failed dir, or may belong to a dir that could not be opened.
     fn is_out_of_reach(&self, id: Uuid) -> bool {
         match self.dirs.iter().find(|dir| dir.files.directory_id() == id) {

@@ -460,11 +460,9 @@ impl Replicas {
         for partition in
             self.all().into_iter().filter(|partition| partition.offsets().log_end == Offset::ZERO)
         {
-            let has_lost = |dir: &Arc<Dir>| {
-                dir.files.has_lost(&partition.topic, partition.id.partition, partition.id.topic_id)
-            };
+            let has_lost = self.log_dirs.has_lost(&partition.topic, partition.id, &partition.place().log_dir);
             // After a full or failed disk, the checkpoints may still describe a replica that has left and now returns.
-            if removals.of_replica(partition.id).is_none() && self.log_dirs.all().any(has_lost) {
+            if removals.of_replica(partition.id).is_none() && has_lost {
                 partition.note_lost_log();
             }
         }
