@@ -180,15 +180,21 @@ fn a_copy_that_skips_reaches_the_end_of_an_empty_source_and_can_be_cut_over() {
     assert_eq!(runtimes::kcat(&read, b""), offsets);
 }
 
-#[test]
-fn a_truncated_copy_reports_its_end_before_it_gets_new_records() {
-    let (mut source, mut copy) = (Node::start(&[]), Node::start(&[]));
-    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
-    produce(&there.0, "cut", 10);
+/// The topic `cut` has 20 records, and 10 in the backup.
+fn source_with_backup() -> Node {
+    let mut source = Node::start(&[]);
+    produce(&source.bootstrap(), "cut", 10);
     source.stop();
     source.back_up();
     source.launch();
-    produce(&there.0, "cut", 10);
+    produce(&source.bootstrap(), "cut", 10);
+    source
+}
+
+#[test]
+fn a_truncated_copy_reports_its_end_before_it_gets_new_records() {
+    let (mut source, mut copy) = (source_with_backup(), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
     let from = source_file(source.dir.path(), &there.0);
     here.run(&format!("mirror create m --from {from} --topics cut --set on.divergence=skip")).out();
     await_end(&here.0, "cut", 20);
@@ -205,13 +211,8 @@ fn a_truncated_copy_reports_its_end_before_it_gets_new_records() {
 
 #[test]
 fn a_paused_copy_with_more_records_than_its_source_is_not_equal() {
-    let (mut source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (mut source, copy) = (source_with_backup(), Node::start(&[]));
     let (there, here) = (Cli(source.bootstrap()), Cli(copy.bootstrap()));
-    produce(&there.0, "cut", 10);
-    source.stop();
-    source.back_up();
-    source.launch();
-    produce(&there.0, "cut", 10);
     let from = source_file(source.dir.path(), &there.0);
     here.run(&format!("mirror create m --from {from} --topics cut")).out();
     await_end(&here.0, "cut", 20);
