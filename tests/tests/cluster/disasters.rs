@@ -263,3 +263,13 @@ fn a_controller_without_its_write_ahead_log_copies_the_metadata_from_the_others(
     create(&nodes[0], "later", 2);
     await_records(&nodes[0], "t", 0..100);
 }
+
+#[test]
+fn a_broker_reports_the_lost_directory_of_a_log() {
+    let mut node = Node::start(&[]);
+    weir_with_input(&node.bootstrap(), &["produce", "t"], "record\n").out();
+    node.stop();
+    std::fs::remove_dir_all(node.data().join("t-0")).unwrap();
+    node.launch();
+    assert!(node.log().contains("the directory of a log with records is gone"), "{}", node.log());
+}
