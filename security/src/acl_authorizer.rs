@@ -46,32 +46,34 @@ pub(crate) struct AclAuthorizer {
     pub(crate) metadata: Arc<dyn Metadata>,
     /// Whether it serves the listeners of a controller.
     pub(crate) is_of_controller: bool,
+    pub(crate) audit_topic: Option<String>,
 }
 
 fn requester(context: &Context) -> Requester<'_> {
     Requester { principal: &context.principal, address: context.client_ip() }
 }
 
-/// What a broker does for the cluster or its schema registry. ClusterAction is enough for it: with that permission, a node
-/// can already act as any user.
-fn is_work_of_broker(
-    context: &Context,
-    operation: Operation,
-    resource: Resource<'_>,
-    is_at_controller: bool,
-) -> bool {
-    let is_broker = context.client_id.as_deref() == Some(crate::BROKER_CLIENT_ID);
-    let is_topic = resource.resource_type == ResourceType::Topic && resource.name == crate::SCHEMAS_TOPIC;
-    let is_registry = context.client_id.as_deref() == Some(crate::REGISTRY_CLIENT_ID);
-    match operation {
-        // A mirror changes topics, ACLs and quotas.
-        _ if is_broker && is_at_controller && !context.is_forwarded() => true,
-        Operation::Create => is_topic && !context.is_forwarded(),
-        Operation::Read | Operation::Write => is_topic && is_registry,
-        // A hidden transaction would look as if it hung, and a hidden group as if it needed no records.
-        Operation::Describe if is_broker => true,
-        Operation::Describe => (is_topic || context.key == ApiKey::ListGroups) && is_registry,
-        _ => false,
+impl AclAuthorizer {
+    /// What a broker does for the cluster, its schema registry or its audit log. ClusterAction is enough for it: with that
+    /// permission, a node can already act as any user.
+    fn is_work_of_broker(&self, context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+        let is_topic = |name: &str| resource.resource_type == ResourceType::Topic && resource.name == name;
+        let is_schemas = is_topic(crate::SCHEMAS_TOPIC);
+        let is_broker = context.client_id.as_deref() == Some(crate::BROKER_CLIENT_ID);
+        let is_registry = context.client_id.as_deref() == Some(crate::REGISTRY_CLIENT_ID);
+        match operation {
+            // A mirror changes topics, ACLs and quotas.
+            _ if is_broker && self.is_of_controller && !context.is_forwarded() => true,
+            Operation::Write | Operation::Describe if self.audit_topic.as_deref().is_some_and(is_topic) => {
+                true
+            }
+            Operation::Create => is_schemas && !context.is_forwarded(),
+            Operation::Read | Operation::Write => is_schemas && is_registry,
+            // A hidden transaction would look as if it hung, and a hidden group as if it needed no records.
+            Operation::Describe if is_broker => true,
+            Operation::Describe => (is_schemas || context.key == ApiKey::ListGroups) && is_registry,
+            _ => false,
+        }
     }
 }
 
@@ -82,7 +84,7 @@ impl wire::Authorizer for AclAuthorizer {
             acls::authorize(&acls, &self.rules, requester(context), operation, resource)
         };
         let reason = allows(operation, resource)
-            || is_work_of_broker(context, operation, resource, self.is_of_controller)
+            || self.is_work_of_broker(context, operation, resource)
                 && allows(Operation::ClusterAction, Resource::CLUSTER);
         if !reason {
             let principal = &context.principal;

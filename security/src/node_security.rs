@@ -269,9 +269,10 @@ impl NodeSecurity {
 
     fn new_authorizer(&self, is_of_controller: bool) -> Result<Arc<dyn Authorizer>, Unsecured> {
         let metadata = Arc::clone(&self.settings.metadata);
+        let audit_topic = self.settings.properties.get("weir.audit.topic").map(|name| name.trim().to_owned());
         match rules(&self.settings.properties).map_err(Unsecured::Authorizer)? {
             Rules::None => Ok(Arc::new(AllowAll)),
-            rules => Ok(Arc::new(AclAuthorizer { rules, metadata, is_of_controller })),
+            rules => Ok(Arc::new(AclAuthorizer { rules, metadata, is_of_controller, audit_topic })),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tests::kafka::CommandOutput;
-use tests::process::{runtimes, weir_binary};
+use tests::process::{Node, runtimes, weir_binary};
 use tests::secured::Secured;
 use tests::wait::Wait;
 
@@ -69,6 +69,32 @@ fn changes_denials_and_failed_authentications_are_audited() {
     );
 
     is_found(&path, &text);
+}
+
+#[test]
+fn nodes_that_are_not_super_users_write_the_topic() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = format!("weir.audit.file={}/{{id}}.log", dir.path().display());
+    let mut cluster = Secured::start(3, &[&file]);
+    let allow = |user, right: &[&str]| {
+        cluster.administer(&[&["acl", "add", "--allow-principal", user], right].concat(), "");
+    };
+    allow("User:node", &["--cluster", "--operation", "ClusterAction"]);
+    allow("User:alice", &["--topic", "wages", "--producer"]);
+    for node in &mut cluster.nodes {
+        assert_eq!(node.stop(), Some(0));
+        node.add_settings(["super.users=User:admin", "weir.audit.topic=audit"].map(str::to_owned));
+    }
+    Node::launch_all(&mut cluster.nodes);
+
+    cluster.set_user("alice", "alices-secret");
+    Wait::up_to(Duration::from_secs(60)).every_ms(200).until("the topic has the change", || {
+        let lines = cluster.admin(&["consume", "audit", "--from", "earliest", "--exit-at-end"], "").out;
+        lines.contains("AlterUserScramCredentials")
+    });
+    let alice = cluster.client_file("alice", "SCRAM-SHA-512", "alice", "alices-secret");
+    let forged = cluster.client(&alice, &["produce", "audit"], "{}\n");
+    assert!(forged.err.contains("TOPIC_AUTHORIZATION_FAILED"), "{forged:?}");
 }
 
 /// The topic has all lines so far, in their order.
