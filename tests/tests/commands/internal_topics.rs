@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tests::command::{weir_json, weir_with_input};
-use tests::process::Node;
+use tests::process::{CLUSTER_ID, Node};
 use tests::wait::WAIT;
 
 const OFFSETS: &str = "__consumer_offsets";
@@ -36,6 +36,23 @@ fn an_unused_topic_is_recreated_and_one_with_offsets_keeps_them() {
     assert_eq!((partitions(&node), committed(&node)), (1, json!(0)));
     let grown = node.weir(&["topic", "alter", OFFSETS, "-p", "5"]);
     assert!(String::from_utf8_lossy(&grown.stderr).contains("cannot change"), "{grown:?}");
+}
+
+#[test]
+fn a_topic_that_is_recreated_while_a_broker_is_down_keeps_its_replicas() {
+    let mut nodes = Node::cluster(
+        3,
+        &[CLUSTER_ID, "offsets.topic.num.partitions=2", "offsets.topic.replication.factor=3"],
+    );
+    let first = nodes[0].bootstrap();
+    weir_json(&first, &["topic", "create", OFFSETS, "-p", "1", "--replication-factor", "3"]);
+    assert_eq!(nodes[2].stop(), Some(0));
+    nodes[0].wait_for_leader(OFFSETS, "two replicas are in sync", |(_, in_sync)| in_sync == 2);
+    weir_json(&first, &["topic", "repair"]);
+    WAIT.until("the topic is recreated", || nodes[0].weir(&["topic", "describe", OFFSETS]).status.success());
+    let described = weir_json(&first, &["topic", "describe", OFFSETS]);
+    let replicas = |partition: &Value| partition["replicas"].as_array().unwrap().len();
+    assert_eq!(described.as_array().unwrap().iter().map(replicas).collect::<Vec<_>>(), [3, 3]);
 }
 
 /// Writes a record to `orders` and waits until retention has deleted all that is there: it has passed over every log then.

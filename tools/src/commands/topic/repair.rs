@@ -9,13 +9,14 @@
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
 use admin::client::{Client, check_code};
+use admin::cluster_state::broker_count;
 use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, SET, alter_request, alterable, describe_request};
 use admin::offsets::LATEST;
 use admin::topics::{creatable, create_request};
-use protocol::messages::DeleteTopicsRequest;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::messages::{DeleteTopicsRequest, MetadataResponse};
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str};
 use serde_json::Value;
 use wire::client::NamedPartition;
@@ -47,7 +48,7 @@ pub(super) async fn run(client: &Client, dry_run: bool) -> Result<Output, String
             continue;
         }
         check_code(&format!("topic {name}"), topic.error_code, None)?;
-        let shape = Shape::read(client, internal, topic, metadata.brokers.len()).await?;
+        let shape = Shape::read(client, internal, topic, &metadata).await?;
         let repaired = if dry_run { Ok(()) } else { shape.repair(client).await };
         match repaired {
             Ok(()) => shape.report(&mut output),
@@ -87,7 +88,7 @@ impl Shape {
         client: &Client,
         internal: InternalTopic,
         topic: &MetadataResponseTopic,
-        brokers_alive: usize,
+        metadata: &MetadataResponse,
     ) -> Result<Shape, String> {
         let name = Str::from_static(internal.name());
         let server = server_settings(client, topic).await?;
@@ -110,15 +111,20 @@ impl Shape {
             own.error_message.as_ref(),
         )?;
         let replicas_needed = usize::try_from(number(internal.replication_factor_setting())?).unwrap_or(1);
-        Ok(Shape {
+        let mut shape = Shape {
             internal,
             partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
             partitions_needed: number(internal.partitions_setting())?,
             replicas: topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0),
-            replicas_needed: replicas_needed.min(brokers_alive),
+            replicas_needed,
             configs: differing(internal, &own.configs, setting),
             is_unused: is_unused(client, internal, topic).await?,
-        })
+        };
+        // A new topic can have replicas on brokers that are down, but a reassignment cannot add them.
+        let brokers =
+            if shape.is_made_anew() { broker_count(client, metadata).await } else { metadata.brokers.len() };
+        shape.replicas_needed = replicas_needed.min(brokers);
+        Ok(shape)
     }
 
     fn has_too_few_partitions(&self) -> bool {
