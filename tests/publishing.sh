@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 fail() { echo "publishing: $*" >&2; exit 1; }
 
 tools=$(tests/k8s/tools.sh home)/bin
-[ -x "$tools/actionlint" ] || PATH=$(tests/go.sh):$PATH GOBIN=$tools go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+[ -x "$tools/actionlint" ] || PATH=$(tests/go.sh):$PATH GOBIN=$tools go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 "$tools/actionlint" .github/workflows/release.yml
 
 work=$(mktemp -d)
