@@ -37,12 +37,12 @@ pack() {
     --owner=0 --group=0 --numeric-owner -c "${2:-.}"
 }
 
-install_binary() { install -D --strip --strip-program="$strip" "$binary" "$1"; }
+install_binary() { install -D --strip --strip-program="$strip" "$@"; }
 
 # The files of an installation below a directory: what the tarball and the Debian package have in common.
 installation() {
   local to=$1 prefix=$2 shell
-  install_binary "$to$prefix/bin/weir"
+  install_binary "$binary" "$to$prefix/bin/weir"
   install -D -m 644 weir.service "$to$prefix/lib/systemd/system/weir.service"
   install -D -m 644 "$root/LICENSE" "$to$prefix/share/doc/weir/copyright"
   for shell in bash:bash-completion/completions/weir zsh:zsh/vendor-completions/_weir fish:fish/vendor_completions.d/weir.fish; do
@@ -98,7 +98,7 @@ chart() {
 wheel() {
   local policy
   policy=$({ libc_version; echo "$manylinux"; } | sort -V | tail -n 1)
-  install_binary "$work/wheel/weir"
+  install_binary "$binary" "$work/wheel/weir"
   python3 wheel/build.py "$work/wheel/weir" "$version" "manylinux_${policy/./_}_$machine" "$out"
 }
 
@@ -113,12 +113,18 @@ blob() {
   printf '"digest":"sha256:%s","size":%d' "$hash" "$(stat -c %s "$2")"
 }
 
-# add_libraries LAYER PROGRAM
+# add_libraries LAYER PROGRAM: puts them beside the C library. An image has no ld.so.cache, so its loader would not find a
+# library in another directory, such as that of a newer compiler.
 add_libraries() {
-  local library list
+  local library list libc loader
   if [ -z "$system" ]; then list=$(ldd "$2"); else list=$("${emulator[@]}" -E LD_TRACE_LOADED_OBJECTS=1 "$2"); fi
   [[ $list != *'not found'* ]] || { echo "package: a library of $2 is missing: $list" >&2; exit 1; }
-  for library in $(grep -oE '/[^ ]+' <<< "$list"); do install -D "$system$library" "$1$library"; done
+  libc=$(awk '$1 == "libc.so.6" { print $3 }' <<< "$list")
+  loader=$(awk '$1 ~ /^\// { print $1 }' <<< "$list")
+  install -D "$system$loader" "$1$loader"
+  for library in $(awk '$2 == "=>" { print $3 }' <<< "$list"); do
+    install_binary "$system$library" "$1${libc%/*}/${library##*/}"
+  done
 }
 
 # pack_layer NAME PATH...: compresses the directory NAME. The image's user owns each PATH, which is in the directory NAME-owned.
@@ -181,7 +187,7 @@ VARIABLES='"PATH=/usr/bin","WEIR_LOG_DIRS=/var/lib/weir","WEIR_CONTAINER=true"'
 # An image that holds the command and the libraries that it is linked with, and nothing else: no shell, no package manager.
 image() {
   local layer=$work/layer
-  install_binary "$layer/usr/bin/weir"
+  install_binary "$binary" "$layer/usr/bin/weir"
   add_libraries "$layer" "$binary"
   mkdir -p -m 1777 "$layer/tmp"
   mkdir -p "$layer/etc"
