@@ -9,8 +9,10 @@ install_package() {
     mkdir -p /run/overlay/$dir/{upper,work}
     mount -t overlay overlay -o "lowerdir=/$dir,upperdir=/run/overlay/$dir/upper,workdir=/run/overlay/$dir/work" /$dir
   done
-  dpkg -i "$1"
-  mkdir /run/bin
+  mkdir -p /run/bin /run/systemd/system
+  printf '#!/bin/sh\necho "$*" >> /run/systemctl.calls\n' > /run/bin/systemctl
+  chmod +x /run/bin/systemctl
+  PATH=/run/bin:$PATH dpkg -i "$1"
   cat > /run/bin/ssh <<'SSH'
 #!/bin/bash
 exec nsenter -t "$(cat "/run/$1/pid")" --net --mount --uts --wd="/run/$1/home" bash -e -c "${*:2}"
@@ -22,7 +24,6 @@ unit() { sed -n "s/^$1=//p" /usr/lib/systemd/system/weir.service; }
 if pid=$(cat "/run/$HOSTNAME/weir.pid" 2> /dev/null) && kill "$pid"; then
   while grep -qs '^State:.[^Z]' "/proc/$pid/status"; do sleep 0.1; done
 fi
-chown "$(unit User)" /var/lib/weir
 cd /
 env -i setpriv --reuid "$(unit User)" --regid "$(unit User)" --clear-groups $(unit ExecStart) >> "$SESSION/nodes/$HOSTNAME.log" 2>&1 &
 echo $! > "/run/$HOSTNAME/weir.pid"
@@ -33,13 +34,14 @@ SYSTEMCTL
 
 create_machines() {
   local id node
-  mkdir -p "$SESSION/nodes" /var/lib/weir
+  mkdir -p "$SESSION/nodes"
   ip link add lan up type bridge
   ip address add 192.0.2.100/24 dev lan
   for id in 1 2 3; do
     node=node$id
     echo "192.0.2.$id $node" >> /etc/hosts
-    mkdir -p /run/$node/{home,data}
+    mkdir -p /run/$node/home
+    cp -a /var/lib/weir /run/$node/data
     cp -a /etc/weir /run/$node/etc
     unshare --net --mount --uts bash -c "echo \$\$ > /run/$node/pid; exec sleep infinity" &
     until [ -s /run/$node/pid ]; do sleep 0.1; done
@@ -50,15 +52,17 @@ create_machines() {
   done
 }
 
-# start_nodes FILE: with the settings of node 1, the registry and the AWS listener
+# start_nodes SETTINGS FORMAT: with the settings of node 1, the registry and the AWS listener. FORMAT is a file with the
+# command that formats a node.
 start_nodes() {
   local id cluster
   cluster=$(weir storage random-uuid)
   for id in 1 2 3; do
     sed "s/^node.id=1/node.id=$id/; /^advertised/s/node1/node$id/g" "$1" > /run/node$id/etc/server.properties
-    printf '%s\n' "cluster.id=$cluster" offsets.topic.num.partitions=1 weir.aws.anonymous.remote.enable=true \
+    printf '%s\n' offsets.topic.num.partitions=1 weir.aws.anonymous.remote.enable=true \
       weir.registry.address=0.0.0.0:8081 weir.aws.address=0.0.0.0:4567 weir.{aws,registry}.hosts=node$id >> /run/node$id/etc/server.properties
-    ssh node$id systemctl restart weir
+    # shellcheck disable=SC2029 # The command expands here.
+    ssh node$id "$(sed "s/ ID / $cluster /" "$2"); systemctl restart weir"
   done
   weir broker wait 3 -b node1:9092 --timeout 120
 }

@@ -32,13 +32,14 @@ fn change_nodes(shell: &mut Shell, heading: &str) {
 
 fn start(package: &Path) -> Option<Shell> {
     let mut shell = Shell::start()?;
-    let settings = page::blocks("../operating/cluster.md").remove(0).text;
-    std::fs::write(shell.dir().join("open.properties"), settings).unwrap();
+    let blocks = page::blocks("../operating/cluster.md");
+    std::fs::write(shell.dir().join("open.properties"), &blocks[0].text).unwrap();
+    let format = blocks.iter().flat_map(|block| block.text.lines()).find(|line| line.starts_with("runuser"));
+    std::fs::write(shell.dir().join("format"), format.unwrap()).unwrap();
     shell.run(r#". "$REPOSITORY/tests/tests/release/package/machines.sh""#);
-    shell.run(&format!(
-        "install_package '{}'; create_machines; start_nodes open.properties",
-        package.display()
-    ));
+    shell.run(&format!("install_package '{}'", package.display()));
+    assert_eq!(shell.run("cat /run/systemctl.calls").trim(), "daemon-reload", "it must restart no node");
+    shell.run("create_machines; start_nodes open.properties format");
     Some(shell)
 }
 
