@@ -137,7 +137,10 @@ fn refusal_of_copy(mirror: &str) -> String {
         true => "the former primary has deleted this topic, and this cluster keeps it read-only: delete the topic, or \
                  delete its config weir.mirror to keep it"
             .to_owned(),
-        false => format!("this topic is a copy, which mirror {mirror} writes: produce to its source until the cut-over"),
+        false => format!(
+            "this topic is a copy, which mirror {mirror} writes: produce to its source until the cut-over; if that \
+             mirror is deleted, delete the topic's config weir.mirror to make it writable"
+        ),
     }
 }
 

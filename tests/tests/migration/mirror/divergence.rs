@@ -288,6 +288,24 @@ fn invalid_mirrors_are_rejected_with_advice() {
     assert_eq!(weir_json(&here, &["mirror", "list"]).as_array().map(Vec::len), Some(0));
 }
 
+#[test]
+fn the_copy_of_a_deleted_mirror_says_how_it_becomes_writable() {
+    let (source, node) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (Cli(source.bootstrap()), Cli(node.bootstrap()));
+    there.create("t", 1);
+    let from = source_file(source.dir.path(), &there.0);
+    here.run(&format!("mirror create m --from {from} --topics t")).out();
+    WAIT.until("the copy exists", || here.run("topic offsets t").code == 0);
+    here.run("mirror delete m").out();
+    let refused = here.run("produce t -v 1");
+    assert!(
+        refused.code != 0 && refused.err.contains("delete the topic's config weir.mirror"),
+        "{refused:?}"
+    );
+    here.run("config delete topic t weir.mirror").out();
+    WAIT.until("the topic accepts records", || here.run("produce t -v 1").code == 0);
+}
+
 /// ```text
 ///   first leader    old [0 .. 19]  newest [20 ...... 49]     what is copied
 ///   second leader   old [0 .. 19]  newer  [20 ............ 59]
