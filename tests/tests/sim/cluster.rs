@@ -71,6 +71,12 @@ fn an_interrupted_move_does_not_look_like_a_lost_directory() {
     assert_eq!(seeds::outcome(run, 1_799_440_030, Broken::default()).broken, [""; 0]);
 }
 
+/// With this seed, a stalled disk creates a log after its topic was deleted, and a new topic needs its name.
+#[test]
+fn an_empty_log_of_a_deleted_topic_does_not_become_a_stray() {
+    assert_eq!(seeds::outcome(run, 1_799_462_737, Broken::default()).broken, [""; 0]);
+}
+
 /// Asserts that some seed detects the injected bug through the expected invariant.
 #[track_caller]
 fn find(pinned_seed: u64, broken: Broken, promise: &str) {

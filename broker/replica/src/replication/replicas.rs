@@ -540,11 +540,12 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
     match opened {
         Err(OpenError::OtherTopic { found, expected, .. }) => {
             // The id proves no deletion: the file may be damaged, or the metadata may have been lost.
-            let to = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
-            logging::warn!(
-                %topic, partition = index, %found, %expected, to = %to.display(),
-                "renamed a stray log that has another topic id; see `weir storage stray list`"
-            );
+            if let Some(to) = removal::free_name(fs, &dir.files, (topic, index), unique).map_err(io)? {
+                logging::warn!(
+                    %topic, partition = index, %found, %expected, to = %to.display(),
+                    "renamed a stray log that has another topic id; see `weir storage stray list`"
+                );
+            }
             files.forget_checkpoints();
             Log::open(fs, &files, &opening.settings.values.log, now_ms)
         }

@@ -182,6 +182,22 @@ impl Replicas {
     }
 }
 
+/// Sets an unopened log aside and returns its new path, or deletes it if it has never had a record. A stalled disk can
+/// create such a log after its topic was deleted.
+pub(super) fn free_name(
+    fs: &Fs,
+    files: &LogDir,
+    (topic, index): (&str, i32),
+    unique: Uuid,
+) -> io::Result<Option<PathBuf>> {
+    let path = files.partition_dir(topic, index);
+    if !LogDir::summarize(fs, &path).is_ok_and(|log| log.size_bytes == 0 && log.end_offset == 0) {
+        return files.mark_stray(fs, topic, index, unique).map(Some);
+    }
+    let deleted = files.mark_deleted(fs, &path, (topic, index), unique, Authority::Empty)?;
+    LogDir::remove_log(fs, &deleted, Authority::Empty).map(|()| None)
+}
+
 /// The result of one attempt.
 enum Renamed {
     Deleted(PathBuf, Authority),
