@@ -19,6 +19,9 @@ use std::time::Duration;
 use chaos::Chaos;
 use cluster::Cluster;
 use host::sim::{CrashKind, World};
+use metadata::documents::Transaction;
+use protocol::ErrorCode;
+use protocol::messages::EnvelopeRequest;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -106,6 +109,27 @@ fn sim_an_isolated_active_controller_resigns() {
         world.heal_all();
         cluster.create_topics(&world, 1);
         cluster.check_all_acknowledged(&world);
+    }
+}
+
+/// Until it resigns, another controller may already have committed more.
+#[test]
+fn sim_an_isolated_active_controller_does_not_confirm_the_end_of_the_metadata() {
+    for seed in seeds(10) {
+        let world = World::new(seed);
+        let cluster = Cluster::new(&world, 3);
+        cluster.start_all(&world);
+        cluster.create_topics(&world, 2);
+        let first = cluster.wait_active(&world, LIMIT);
+        let request_data = security::console::encode(&Transaction::default());
+        let request = EnvelopeRequest { request_data, ..Default::default() };
+        let error =
+            || ErrorCode::from_code(cluster::call(&world, &cluster, first, request.clone()).error_code);
+        assert_eq!(error(), ErrorCode::None, "seed {seed}");
+        for other in (0..3).filter(|n| *n != first) {
+            world.partition(&cluster.node(first), &cluster.node(other));
+        }
+        assert_eq!(error(), ErrorCode::NotController, "seed {seed}");
     }
 }
 

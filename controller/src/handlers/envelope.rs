@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use metadata::documents::Transaction;
+use openraft::ReadPolicy;
 use protocol::header::{RequestHeader, RequestPrefix};
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use protocol::{ApiKey, DecodeError, Decoder, ErrorCode};
@@ -16,6 +18,18 @@ use wire::{Context, EnvelopeSender};
 use crate::decide::{self, Decision};
 use crate::node::Node;
 use crate::raft::rpc;
+
+/// A transaction without documents asks for the end of the metadata. It writes nothing, so a controller that was replaced
+/// could respond without noticing that.
+async fn change_documents(node: &Node, transaction: Transaction) -> EnvelopeResponse {
+    if transaction.documents.is_empty() && node.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err()
+    {
+        return refused(ErrorCode::NotController);
+    }
+    let outcome =
+        node.perform(move |context, random| Ok(decide::change_documents(context, &transaction, random)));
+    outcome.await.map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)))
+}
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> EnvelopeResponse {
     if rpc::is_request(&request.request_data) {
@@ -29,11 +43,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
         return change_session(&node, change).await;
     }
     if let Some(transaction) = console::decode(&request.request_data) {
-        let outcome =
-            node.perform(move |context, random| Ok(decide::change_documents(context, &transaction, random)));
-        return outcome
-            .await
-            .map_or_else(|error| refused(error.code()), |it| success_response(console::encode(&it)));
+        return change_documents(&node, transaction).await;
     }
     if let Some(step) = console::decode(&request.request_data) {
         let outcome = node.perform(move |context, _| Ok(decide::balancer_step(context, &step))).await;
