@@ -19,7 +19,7 @@ use protocol::batch::{Batch, BatchHeader, HEADER_BYTES, batches};
 use protocol::ids::{LeaderEpoch, Offset};
 
 pub(super) use self::epochs::KnownEpochs;
-use super::IntactRange;
+use super::{IntactRange, marker_of};
 use crate::checker::{Checker, Cursor, Extent};
 use crate::damage::Damage;
 use crate::leader_epochs::{epoch_in, has_listed_epoch};
@@ -115,6 +115,16 @@ impl Patch {
 
     pub(super) fn headers(&self) -> impl Iterator<Item = BatchHeader> {
         self.pieces.values().flat_map(|piece| &piece.batches).map(|(batch, _)| batch.header)
+    }
+
+    /// Whether it has an abort marker that this log's index lacked. Only this log shows where that transaction begins,
+    /// because compaction may have removed its first batches from the other copies.
+    pub(super) fn has_unlisted_abort(&self) -> bool {
+        let batches = self.pieces.values().flat_map(|piece| &piece.batches);
+        batches.map(|(batch, _)| batch).any(|batch| {
+            matches!(marker_of(batch), Ok(Some(marker)) if !marker.commit)
+                && aborted_with(&self.aborted, &batch.header).is_none()
+        })
     }
 
     /// Takes the batches from this log's own file if they are intact, because the page cache may hold a good copy of

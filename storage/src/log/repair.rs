@@ -233,7 +233,8 @@ impl Log {
                     .iter()
                     .any(|it| it.producer_id == id && (it.first_offset..it.last_offset).contains(&offset))
         };
-        self.lacks_producer_batches |= patch.headers().filter(|header| header.is_control()).any(was_missed);
+        self.lacks_producer_batches |= patch.has_unlisted_abort()
+            || patch.headers().filter(|header| header.is_control()).any(was_missed);
         if self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id()) {
             let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);
             self.verifications.clear();

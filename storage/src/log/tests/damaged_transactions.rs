@@ -1,7 +1,7 @@
 //! Damages markers and the index of aborted transactions.
 
 use super::damaged_batches::*;
-use super::repairs::{apply, patch};
+use super::repairs::{apply, copy, patch};
 use super::*;
 
 /// Writes transactions of one record each. They commit, abort, commit and abort, so the markers have odd offsets.
@@ -51,6 +51,28 @@ fn a_discarded_marker_is_written_again() {
             replica.append_copied(fs, bytes, 0, &LogConfig::default()).expect("appended");
             assert_eq!(aborted(fs, &replica), [(9, 2, 3), (9, 6, 7)], "{offset}");
             assert_eq!(replica.producers().open_transaction_count(), 0);
+        });
+    }
+}
+
+#[test]
+fn a_repaired_marker_aborts_the_records_that_its_source_has_compacted() {
+    // The source lists the transaction from a later offset on, or not at all.
+    for is_listed in [true, false] {
+        on_disk(move |fs| {
+            let mut log = write_transactions(fs);
+            let mut source = copy(fs, &mut log, 7, 8);
+            source.aborted.retain(|_| is_listed);
+            source.aborted.iter_mut().for_each(|one| one.first_offset = 7);
+            let position = log.segments[0].position_of(fs, 7).expect("read");
+            change(fs, "a-0", (0, position + 65, 1), |old| old ^ 1);
+            assert_eq!(scrub(fs, &mut log), [(7, 8)]);
+            // The entry was lost with its marker.
+            log.segments[0].txn_index.truncate(fs, 7).expect("written");
+            let mut patch = patch(fs, &mut log, &mut [], false);
+            patch.take(&source, false);
+            assert!(apply(fs, &mut log, patch).expect("written"));
+            assert_eq!(aborted(fs, &log), [(9, 2, 3), (9, 6, 7)], "{is_listed}");
         });
     }
 }

@@ -5,7 +5,7 @@ use host::sim::CrashKind;
 use super::damaged_batches::*;
 use super::*;
 
-fn copy(fs: &Fs, log: &mut Log, from: i64, to: i64) -> IntactRange {
+pub(super) fn copy(fs: &Fs, log: &mut Log, from: i64, to: i64) -> IntactRange {
     let check = log.begin_check(fs, CheckPoint::at(from), 1 << 20, Depth::Records).expect("begun");
     let (checked, range) = check.expect("it has the offset").copy(to);
     log.finish_copy(fs, checked, range).expect("read").expect("it has not changed")
