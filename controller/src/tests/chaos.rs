@@ -78,7 +78,7 @@ impl Chaos {
         let active = (0..self.cluster.len()).find(is_active).filter(|_| self.below(8) > 0);
         let target = active.unwrap_or_else(|| self.any());
         let n = self.any();
-        if !runs(&target) || self.below(2) == 0 {
+        if !runs(&target) {
             return;
         }
         let voters = self.cluster.voters(target);
