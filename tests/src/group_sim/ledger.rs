@@ -27,6 +27,7 @@ pub struct Notes {
     /// How often something was acknowledged, or given: a run in which nothing happens proves nothing.
     pub commits: u64,
     pub gifts: u64,
+    pub requested_commits: u64,
 }
 
 /// See the module.

@@ -238,6 +238,7 @@ impl Member {
             }
             let request = requests::commit(&self.id, self.generation, self.group.topic_id, partition, offset);
             let sent = self.group.host.clock().now();
+            self.group.ledger.notes().requested_commits += 1;
             let response = self.coordinator.call(&request, REQUEST_TIMEOUT).await.ok_or(Lost)?;
             let result = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or(Lost)?;
             match ErrorCode::from_code(result.error_code) {

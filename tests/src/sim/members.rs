@@ -69,4 +69,8 @@ impl Members {
     pub fn commits(&self) -> usize {
         self.group.ledger.notes().commits as usize
     }
+
+    pub fn requested_commits(&self) -> usize {
+        self.group.ledger.notes().requested_commits as usize
+    }
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use super::{Chaos, faults, lasting, nodes};
-use crate::sim::members::Members;
 
 /// For each operation and fault, whether they have overlapped.
 pub type Overlaps = BTreeMap<(&'static str, &'static str), bool>;
@@ -45,7 +44,7 @@ impl Chaos {
             ("a log was compacted", replicas.map(|replica| replica.checkpoint().cleaned_to as usize).sum()),
             ("a segment was tiered", self.tiered_keys.len()),
             ("a replica was to move to another log dir", self.client.promises().relocations),
-            (super::COMMITTED, self.members.as_ref().map_or(0, Members::commits)),
+            (super::COMMITTED, self.members.as_ref().map_or(0, |it| it.requested_commits() + it.commits())),
         ]);
         counts
     }

@@ -26,6 +26,7 @@ impl Topic {
             let change =
                 ClaimChange { object: self.object(), before: claim(number), after: claim(number + 1) };
             let change = ChangeClaims { changes: vec![change] };
+            self.count_attempt(EVENT);
             let Ok(response) = call(&self.client().any(), &service::request(&change)).await else { continue };
             let checked = match service::reply_in(&change, &response) {
                 Ok(()) => {
