@@ -453,6 +453,11 @@ impl Log {
         Ok(())
     }
 
+    fn remove_snapshots_after(&self, fs: &Fs, offset: i64) -> io::Result<()> {
+        let mut later = producer_snapshot::list(&fs.list(&self.dir)?).into_iter().filter(|at| *at > offset);
+        later.try_for_each(|at| fs.remove_file(&producer_snapshot::path(&self.dir, at)))
+    }
+
     /// Removes all producer snapshots except the newest and those at the base offset of a segment.
     fn drop_snapshots(&mut self, fs: &Fs) -> io::Result<()> {
         let mut offsets = producer_snapshot::list(&fs.list(&self.dir)?);

@@ -150,7 +150,7 @@ impl Log {
             tracing::warn!(%file, %error, "cannot save damaged bytes before their repair");
         }
         self.guarded(|log| {
-            log.adopt_aborted(fs, patch)?;
+            log.before_repair(fs, patch)?;
             log.segments[at].overwrite(fs, &patch.damage, &patch.encode().bytes)?;
             log.after_repair(fs, at, patch).map_err(lasting)
         })?;
@@ -166,10 +166,58 @@ impl Log {
         if at + 1 == self.segments.len() {
             self.roll(fs)?;
         }
-        self.guarded(|log| log.adopt_aborted(fs, patch))?;
         self.split_after(fs, at, patch)?;
         patch.extent = self.segments[at].extent(fs)?;
         Ok(true)
+    }
+
+    /// Swaps in the rewritten segment. Returns false if the files have changed since the start of the patch.
+    ///
+    /// # Errors
+    /// When renaming fails. The log is then offline.
+    pub fn finish_rewrite(&mut self, fs: &Fs, patch: &Patch) -> io::Result<bool> {
+        let Some(at) = self.patched_segment(patch) else {
+            // The directory may be gone.
+            let _ = fs.remove_file(&patch.copy_path());
+            return Ok(false);
+        };
+        self.guarded(|log| {
+            log.before_repair(fs, patch)?;
+            let segment = &mut log.segments[at];
+            if let Some(start) = patch.gap_start().filter(|_| patch.damage.offsets.end == segment.end_offset)
+            {
+                // Otherwise the next start would take the gap for a loss.
+                log.landmarks.raise(fs, &log.dir, Landmark::Compacted, segment.end_offset)?;
+                segment.time_index.keep_valid(fs, start)?;
+            }
+            segment.replace_file(fs, &patch.copy_path(), &patch.damage, patch.encode()).map_err(lasting)?;
+            // The other replica may have had records that compaction has removed here.
+            log.cleaned_to = log.cleaned_to.min(patch.extent.base_offset);
+            log.after_repair(fs, at, patch).map_err(lasting)
+        })?;
+        Ok(true)
+    }
+
+    /// Removes the snapshots that lack the batches of a patch, so that a start after a crash also replays them.
+    fn before_repair(&mut self, fs: &Fs, patch: &Patch) -> io::Result<()> {
+        // A snapshot from before a restart may lack the batches too. A transaction then continues beyond its marker.
+        let was_missed = |marker: protocol::batch::BatchHeader| {
+            let (id, offset) = (marker.producer_id.0, marker.base_offset.0);
+            let open_since = self.producers.producers().get(&id).and_then(|it| it.transaction_first_offset);
+            open_since.is_some_and(|first| first < offset)
+                || patch
+                    .aborted
+                    .iter()
+                    .any(|it| it.producer_id == id && (it.first_offset..it.last_offset).contains(&offset))
+        };
+        self.lacks_producer_batches |= patch.has_unlisted_abort()
+            || patch.headers().filter(|header| header.is_control()).any(was_missed);
+        if self.needs_replay(patch) {
+            let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);
+            self.remove_snapshots_after(fs, first.min(patch.damage.offsets.start))?;
+            fs.sync_dir(&self.dir)?;
+        }
+        self.adopt_aborted(fs, patch)
     }
 
     /// Must precede the batches, which would otherwise count as committed after a crash.
@@ -187,32 +235,6 @@ impl Log {
         Ok(())
     }
 
-    /// Swaps in the rewritten segment. Returns false if the files have changed since the start of the patch.
-    ///
-    /// # Errors
-    /// When renaming fails. The log is then offline.
-    pub fn finish_rewrite(&mut self, fs: &Fs, patch: &Patch) -> io::Result<bool> {
-        let Some(at) = self.patched_segment(patch) else {
-            // The directory may be gone.
-            let _ = fs.remove_file(&patch.copy_path());
-            return Ok(false);
-        };
-        self.guarded(|log| {
-            let segment = &mut log.segments[at];
-            if let Some(start) = patch.gap_start().filter(|_| patch.damage.offsets.end == segment.end_offset)
-            {
-                // Otherwise the next start would take the gap for a loss.
-                log.landmarks.raise(fs, &log.dir, Landmark::Compacted, segment.end_offset)?;
-                segment.time_index.keep_valid(fs, start)?;
-            }
-            segment.replace_file(fs, &patch.copy_path(), &patch.damage, patch.encode()).map_err(lasting)?;
-            // The other replica may have had records that compaction has removed here.
-            log.cleaned_to = log.cleaned_to.min(patch.extent.base_offset);
-            log.after_repair(fs, at, patch).map_err(lasting)
-        })?;
-        Ok(true)
-    }
-
     fn after_repair(&mut self, fs: &Fs, at: usize, patch: &Patch) -> io::Result<()> {
         self.repairs += 1;
         for header in patch.headers() {
@@ -223,23 +245,15 @@ impl Log {
             }
         }
         self.segments[at].note_repaired(fs, patch.headers())?;
-        // A snapshot from before a restart may lack the batches too. A transaction then continues beyond its marker.
-        let was_missed = |marker: protocol::batch::BatchHeader| {
-            let (id, offset) = (marker.producer_id.0, marker.base_offset.0);
-            let open_since = self.producers.producers().get(&id).and_then(|it| it.transaction_first_offset);
-            open_since.is_some_and(|first| first < offset)
-                || patch
-                    .aborted
-                    .iter()
-                    .any(|it| it.producer_id == id && (it.first_offset..it.last_offset).contains(&offset))
-        };
-        self.lacks_producer_batches |= patch.has_unlisted_abort()
-            || patch.headers().filter(|header| header.is_control()).any(was_missed);
-        if self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id()) {
-            let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);
+        if self.needs_replay(patch) {
             self.verifications.clear();
-            self.rebuild_producers(fs, first.min(patch.damage.offsets.start))?;
+            self.rebuild_producers(fs, i64::MAX)?;
         }
         Ok(())
+    }
+
+    /// Whether the producer state must be rebuilt with the batches of a patch.
+    fn needs_replay(&self, patch: &Patch) -> bool {
+        self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id())
     }
 }

@@ -17,7 +17,6 @@ use protocol::ids::Offset;
 use super::{Landmark, Log, RemotePart};
 use crate::deletion::Authority;
 use crate::deletion::segments::{self, Fate};
-use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::segment::{Found, Segment};
 
@@ -285,12 +284,9 @@ impl Log {
         self.leader_epochs.truncate_from_end(self.log_end_offset);
         self.leader_epochs.write(fs)?;
         self.append_times.truncate(Offset(self.log_end_offset));
-        for offset in producer_snapshot::list(&fs.list(&self.dir)?) {
-            // When a log restarts at a new offset, a snapshot at that offset describes the old contents.
-            if offset > self.log_end_offset || self.log_end_offset == self.log_start_offset {
-                fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
-            }
-        }
+        // When a log restarts at a new offset, a snapshot at that offset describes the old contents.
+        let is_empty = self.log_end_offset == self.log_start_offset;
+        self.remove_snapshots_after(fs, if is_empty { i64::MIN } else { self.log_end_offset })?;
         if self.unsynced.is_none() && fs.exists(&mark(&self.dir)) {
             remove_mark(fs, &self.dir)?;
         }

@@ -1,6 +1,6 @@
 //! Repairs damaged logs from other copies, also with crashes in between.
 
-use host::sim::CrashKind;
+use host::sim::{CrashKind, Node};
 
 use super::damaged_batches::*;
 use super::*;
@@ -32,6 +32,16 @@ pub(super) fn apply(fs: &Fs, log: &mut Log, mut patch: Patch) -> io::Result<bool
     }
     Ok(log.begin_rewrite(fs, &mut patch)?
         && patch.rewrite(fs).and_then(|()| log.finish_rewrite(fs, &patch))?)
+}
+
+/// Runs a disk job on a node. Returns None if the node crashes.
+pub(super) fn run_job<T: Send + 'static>(
+    world: &World,
+    node: &Node,
+    job: impl FnOnce(&Fs) -> T + Send + 'static,
+) -> Option<T> {
+    let disk = node.host().disk(Path::new("/d"));
+    world.block_on(Duration::from_secs(3600), async move { disk.run(job).await }).expect("it ends").ok()
 }
 
 /// A log in which the batches from `first` to `last` are zeroed.
@@ -164,23 +174,17 @@ fn sim_a_crash_during_a_repair_loses_no_intact_batch() {
     for (operations, is_exact) in (0..50).flat_map(|n| [(n, true), (n, false)]) {
         let world = World::new(operations);
         let node = world.node("a");
-        let run = |job: Box<dyn FnOnce(&Fs) -> bool + Send>| {
-            let disk = node.host().disk(Path::new("/d"));
-            world.block_on(Duration::from_secs(3600), async move { disk.run(job).await }).expect("it ends")
-        };
-        let prepared = Arc::new(Mutex::new(None));
-        let shared = Arc::clone(&prepared);
         let prepare = move |fs: &Fs| {
             let mut log = zeroed(fs, "a-0", 4, 8);
             let other = if is_exact { 12 } else { 6 };
             let patch = patch(fs, &mut log, &mut [zeroed(fs, "b-0", other, other)], false);
             fs.sync_dir(Path::new("/")).expect("synced");
-            shared.lock().replace((log, patch)).is_none()
+            (log, patch)
         };
-        run(Box::new(prepare)).expect("prepared");
-        let (mut log, first) = prepared.lock().take().expect("prepared");
+        let (mut log, first) = run_job(&world, &node, prepare).expect("prepared");
         node.crash_after_operations(operations);
-        ends[usize::from(run(Box::new(move |fs| apply(fs, &mut log, first).is_ok())) == Ok(true))] += 1;
+        let is_finished = run_job(&world, &node, move |fs| apply(fs, &mut log, first).is_ok());
+        ends[usize::from(is_finished == Some(true))] += 1;
         node.crash(if operations % 3 == 0 { CrashKind::Process } else { CrashKind::Power });
         node.restart();
         let finish = |fs: &Fs| {
@@ -193,7 +197,7 @@ fn sim_a_crash_during_a_repair_loses_no_intact_batch() {
             }
             (0..PER_SEGMENT).all(|n| values(&mut log, fs, 2 * n) == records(n..BATCHES))
         };
-        assert_eq!(run(Box::new(finish)), Ok(true), "after {operations} operations");
+        assert_eq!(run_job(&world, &node, finish), Some(true), "after {operations} operations");
     }
     assert!(ends.iter().all(|count| *count > 10), "some repairs were interrupted, others not: {ends:?}");
 }
