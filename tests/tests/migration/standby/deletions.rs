@@ -136,6 +136,7 @@ fn a_rejoin_saves_only_the_lost_records_after_the_primary_has_deleted_the_common
     west.run("mirror rejoin dr --execute");
     let saved = west.cli.rows("mirror replay dr", &["topic", "records"]);
     assert_eq!(saved, json!([["t", 2], ["t", 2]]));
+    assert!(west.cli.run("mirror replay dr").err.contains("would get them again"));
     assert!(west.cli.run("mirror replay dr --execute").err.contains("appended 4 record(s)"));
     WAIT.until("the former primary follows", || values(&east, "t") == values(&west, "t"));
 }

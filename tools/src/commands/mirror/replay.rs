@@ -67,7 +67,10 @@ async fn replay(client: &Client, args: &MirrorReplayArgs) -> Result<Output, Admi
     let mut notes = missing_partitions(client, &pending).await?;
     if !args.execute && !pending.is_empty() {
         let records: u64 = pending.values().map(|count| count.records - count.replayed).sum();
-        notes.push(format!("--execute would append {records} record(s) to their topics"));
+        notes.push(format!(
+            "--execute would append {records} record(s) to their topics; consumers and deliveries that have processed \
+             them in the former primary would get them again"
+        ));
     } else if let Some(why) = notes.first() {
         return Err(AdminError::new(ErrorKind::NotFound, format!("nothing was replayed: {why}")));
     } else if !pending.is_empty() {
