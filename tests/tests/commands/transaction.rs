@@ -184,8 +184,11 @@ fn check_list_describe_and_fence(cli: &Cli) {
     );
     cli.run("transaction abort open --dry-run").out();
     assert_eq!(cli.committed("t"), "", "the open transaction blocks the committed one");
+    let warning = || cli.run("consume t --from earliest --exit-at-end --read-committed").err;
+    assert!(warning().contains("t-0 has an open transaction at offset 0"), "{}", warning());
     assert_eq!(cli.rows("transaction abort open", &["state_before", "fenced"]), json!([["Ongoing", true]]));
     assert_eq!(cli.committed("t"), "007\n");
+    assert_eq!(warning(), "");
     assert_eq!(cli.run("consume t --from earliest --exit-at-end").out(), "open\n007\n");
     assert_eq!(open.commit(), ErrorCode::ProducerFenced);
 }

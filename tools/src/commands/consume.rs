@@ -67,8 +67,18 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     }
     partitions.sort_unstable();
     partitions.dedup();
+    let warn = |text: &str| Progress::new(client.host.clock(), "records", None).say(text);
     if let Some(warning) = args.from.warning(&client, &partitions).await {
-        Progress::new(client.host.clock(), "records", None).say(&format!("--from: {warning}"));
+        warn(&format!("--from: {warning}"));
+    }
+    if args.exit_at_end
+        && args.read_committed
+        && let Some(((topic, index), offset)) = first_open_transaction(&client, &partitions).await
+    {
+        warn(&format!(
+            "--exit-at-end: {topic}-{index} has an open transaction at offset {offset}, so the output may lack later \
+             records; see `weir transaction list`"
+        ));
     }
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
     match (&args.group, &args.share) {
@@ -82,6 +92,17 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
         _ if is_replicated => without_group(&client.reconnecting(), &args, decoder, partitions).await,
         _ => without_group(&client, &args, decoder, partitions).await,
     }
+}
+
+/// A partition with an open transaction, and its last stable offset. The reading itself reports errors.
+async fn first_open_transaction(
+    client: &Client,
+    partitions: &[NamedPartition],
+) -> Option<(NamedPartition, i64)> {
+    // In this order, new records cannot look like an open transaction.
+    let ends = offsets_at(client, false, partitions, &Position::Latest).await.ok()?;
+    let stable_ends = offsets_at(client, true, partitions, &Position::Latest).await.ok()?;
+    stable_ends.into_iter().find(|(partition, stable_end)| *stable_end < ends[partition])
 }
 
 async fn without_group(
