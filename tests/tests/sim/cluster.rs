@@ -77,6 +77,12 @@ fn an_empty_log_of_a_deleted_topic_does_not_become_a_stray() {
     assert_eq!(seeds::outcome(run, 1_799_462_737, Broken::default()).broken, [""; 0]);
 }
 
+/// With this seed, a broker loses power and a tombstone after a crash, before it has opened its logs again.
+#[test]
+fn the_model_knows_what_a_crashed_process_has_left_unflushed() {
+    assert_eq!(seeds::outcome(run, 1_799_504_291, Broken::default()).broken, [""; 0]);
+}
+
 /// Asserts that some seed detects the injected bug through the expected invariant.
 #[track_caller]
 fn find(pinned_seed: u64, broken: Broken, promise: &str) {

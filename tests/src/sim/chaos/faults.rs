@@ -19,7 +19,7 @@ use host::sim::{CrashKind, DiskFaults, Node};
 use operations::BrokerServer;
 
 use super::Chaos;
-use super::flushes::FlushedLogs;
+use super::flushes::{FlushedLogs, UnflushedLogs};
 
 /// Something that may happen.
 struct Fault {
@@ -114,6 +114,8 @@ pub(super) struct Stopped {
     pub(super) down: Vec<i32>,
     /// For the machines that have lost power.
     flushed: BTreeMap<i32, FlushedLogs>,
+    /// For the machines whose process has crashed since they last lost power.
+    pub(super) unflushed: BTreeMap<i32, UnflushedLogs>,
     pub(super) paused: Vec<i32>,
     /// Brokers with a log dir that hangs, and until when.
     hung: Vec<(i32, Duration)>,
@@ -410,8 +412,8 @@ impl Chaos {
         self.stopped.leaving.retain(|(leaving, _)| *leaving != id);
         if kind == CrashKind::Power && !self.stopped.failing.contains(&id) {
             self.stopped.flushed.insert(id, self.flushed_logs(id));
-            self.note_unflushed(id);
         }
+        self.note_unflushed(id, kind);
         tracing::debug!("{id} stops: {kind:?}");
         self.cluster.crash(id, kind);
         self.stopped.down.push(id);

@@ -1,14 +1,21 @@
 //! What a broker has taken for flushed must be on its disk after a crash. Clients rarely see such a loss, because the
 //! other replicas supply the records.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 
+use host::sim::CrashKind;
+use protocol::Str;
+use protocol::ids::PartitionId;
 use storage::{LogCheckpoint, LogDir};
 
 use super::Chaos;
 
 /// The directory and the recovery point of each log.
 pub(super) type FlushedLogs = Vec<(PathBuf, LogCheckpoint)>;
+/// The topic and the unflushed offsets of each log.
+pub(super) type UnflushedLogs = BTreeMap<PartitionId, (Str, Range<i64>)>;
 
 impl Chaos {
     /// Empty if the machine has already crashed, possibly in the middle of a truncation.
@@ -20,15 +27,21 @@ impl Chaos {
             .collect()
     }
 
-    /// Gives the models the offsets that a broker may lose with its power.
-    pub(super) fn note_unflushed(&self, id: i32) {
+    /// Gives the models the offsets that a broker may lose with its power. They outlast a crash of the process, because
+    /// the power can fail before the next process has opened the logs.
+    pub(super) fn note_unflushed(&mut self, id: i32, kind: CrashKind) {
         let running = self.cluster.live_brokers().remove(&id);
+        let unflushed = self.stopped.unflushed.entry(id).or_default();
         for replica in running.into_iter().flat_map(|broker| broker.replicas.all()) {
-            if let Some(topic) = self.topics.iter().find(|topic| replica.topic == topic.name) {
-                topic.note_unflushed(
-                    replica.id,
-                    replica.checkpoint().recovery_point..replica.offsets().log_end.0,
-                );
+            let offsets = replica.checkpoint().recovery_point..replica.offsets().log_end.0;
+            unflushed.insert(replica.id, (replica.topic.clone(), offsets));
+        }
+        if kind != CrashKind::Power {
+            return;
+        }
+        for (replica, (name, offsets)) in std::mem::take(unflushed) {
+            if let Some(topic) = self.topics.iter().find(|topic| name == topic.name) {
+                topic.note_unflushed(replica, offsets);
             }
         }
     }

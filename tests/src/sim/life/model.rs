@@ -95,6 +95,12 @@ impl TopicModel {
             };
             if !is_right {
                 let found = contents.records.get(offset);
+                let of_key = |(_, other): &(i64, &Record)| other.key == record.key;
+                tracing::debug!(
+                    acknowledged = ?Vec::from_iter(partition.acknowledged.iter().map(|(at, it)| (*at, it)).filter(of_key)),
+                    stored = ?Vec::from_iter(contents.records.iter().map(|(at, it)| (*at, it)).filter(of_key)),
+                    "the records of a key are wrong"
+                );
                 return Err(format!(
                     "lost or changed: {record:?} at {offset} is {found:?}; the log starts at {}",
                     contents.start
