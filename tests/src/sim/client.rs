@@ -38,6 +38,8 @@ pub struct Promises {
     pub relocations: usize,
     /// No client chooses this broker for a replica.
     pub draining: Option<i32>,
+    /// No client adds or removes a voter.
+    pub keeps_voters: bool,
     /// The actions of writers and readers of one topic, and their results.
     pub history: Vec<Event>,
     /// Offsets that a group committed.

@@ -26,6 +26,9 @@ pub async fn change_for_ever(client: Client, controllers: Vec<i32>) {
     while !client.is_stopped() {
         client.pause(Duration::from_millis(500 + client.below(2000))).await;
         let Some((voters, observers)) = describe(&client).await else { continue };
+        if client.promises().keeps_voters {
+            continue;
+        }
         let is_controller = |id: &&Id| controllers.contains(&id.0);
         let observers: Vec<Id> = observers.iter().filter(is_controller).copied().collect();
         // A node that votes with one directory and observes with another has lost the first.

@@ -48,11 +48,14 @@ impl Chaos {
         self.delay_job();
         let name = self.strike_lasting(id);
         self.during(Some(name), |chaos| chaos.let_pass(effect_time));
+        // Each new active controller restarts all sessions, so endless removals of it would prevent any fencing.
+        self.client.promises().keeps_voters = true;
         let deadline = self.cluster.world.now() + self.progress_limit();
         let change = change_metadata(Endpoints::of(&self.cluster).connect().client);
-        if self.accepts_writes(id, self.progress_limit())
-            && self.cluster.world.block_on(deadline.saturating_sub(self.cluster.world.now()), change).is_ok()
-        {
+        let has_progress = self.accepts_writes(id, self.progress_limit())
+            && self.cluster.world.block_on(deadline.saturating_sub(self.cluster.world.now()), change).is_ok();
+        self.client.promises().keeps_voters = false;
+        if has_progress {
             return None;
         }
         let state = in_sync::lacking(&self.cluster).into_iter().filter(|line| line.starts_with(TOPIC));
