@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::sim::World;
+use host::sim::{Node, World};
 use host::{Fs, Mutex};
 use protocol::batch::{
     AppendRules, Batch, BatchBuilder, BatchOptions, TimestampType, batches, end_transaction_batch,
@@ -65,14 +65,20 @@ fn open(fs: &Fs, clean: bool, config: &LogConfig) -> Log {
     Log::open(fs, &files(clean), config, 0).expect("it opens")
 }
 
+/// Runs a disk job on a node. Returns None if the node crashes.
+fn run_job<T: Send + 'static>(
+    world: &World,
+    node: &Node,
+    job: impl FnOnce(&Fs) -> T + Send + 'static,
+) -> Option<T> {
+    let disk = node.host().disk(Path::new("/d"));
+    world.block_on(Duration::from_secs(3600), async move { disk.run(job).await }).expect("it ends").ok()
+}
+
 /// Runs a test body inside a disk job of a simulated machine.
 fn on_disk(body: impl FnOnce(&Fs) + Send + 'static) {
     let world = World::new(1);
-    let disk = world.node("a").host().disk(Path::new("/d"));
-    world
-        .block_on(Duration::from_secs(3600), async move { disk.run(body).await })
-        .expect("it ends")
-        .expect("it runs");
+    run_job(&world, &world.node("a"), body).expect("it runs");
 }
 
 impl Log {

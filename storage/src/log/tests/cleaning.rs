@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::sim::{CrashKind, DiskFaults, Node};
+use host::sim::{CrashKind, DiskFaults};
 use protocol::batch::{Batch, Record};
 
 use super::checks::read_all;

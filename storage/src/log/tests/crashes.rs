@@ -10,7 +10,7 @@
 //!
 //! `WEIR_SIM_SEED` replays one seed; `WEIR_SIM_SEEDS` sets the number of seeds.
 
-use host::sim::{CrashKind, DiskFaults, Node};
+use host::sim::{CrashKind, DiskFaults};
 use protocol::batch::Batch;
 
 use super::checks::{check, read_all};

@@ -130,10 +130,7 @@ fn a_damaged_transaction_index_is_rebuilt_even_after_another_crash() {
     for (operations, kind) in (1..80).flat_map(|n| [(n, CrashKind::Process), (n, CrashKind::Power)]) {
         let world = World::new(operations);
         let node = world.node("a");
-        let run = |body: fn(&Fs) -> usize| {
-            let disk = node.host().disk(Path::new("/d"));
-            world.block_on(Duration::from_secs(3600), async move { disk.run(body).await }).expect("it ends")
-        };
+        let run = |body: fn(&Fs) -> usize| run_job(&world, &node, body);
         let opened = |fs: &Fs| -> usize {
             let files = LogFiles { recovery_point: 4, ..files(false) };
             let Ok(log) = Log::open(fs, &files, &LogConfig::default(), 0) else { return 0 };
@@ -145,10 +142,10 @@ fn a_damaged_transaction_index_is_rebuilt_even_after_another_crash() {
         })
         .expect("made");
         node.crash_after_operations(operations);
-        ends[usize::from(run(opened) == Ok(2))] += 1;
+        ends[usize::from(run(opened) == Some(2))] += 1;
         node.crash(kind);
         node.restart();
-        assert_eq!(run(opened), Ok(2), "{kind:?} after {operations} operations");
+        assert_eq!(run(opened), Some(2), "{kind:?} after {operations} operations");
     }
     assert!(ends.iter().all(|count| *count > 5), "some openings were cut short, others not: {ends:?}");
 }
@@ -174,11 +171,7 @@ fn the_checksum_of_a_synced_transaction_index_survives_a_power_failure() {
             assert!(index(true).find_damage(fs, true).expect("read"), "seed {seed}");
         };
         for job in [Box::new(write) as Box<dyn FnOnce(&Fs) + Send>, Box::new(change_producer_id)] {
-            let disk = node.host().disk(Path::new("/d"));
-            world
-                .block_on(Duration::from_secs(60), async move { disk.run(job).await })
-                .expect("it ends")
-                .expect("it runs");
+            run_job(&world, &node, job).expect("it runs");
             node.crash(CrashKind::Power);
             node.restart();
         }

@@ -3,7 +3,7 @@
 use host::sim::CrashKind;
 
 use super::damaged_batches::*;
-use super::repairs::{apply, copy, patch, run_job};
+use super::repairs::{apply, copy, patch};
 use super::*;
 
 /// Writes transactions of one record each. They commit, abort, commit and abort, so the markers have odd offsets.

@@ -1,6 +1,6 @@
 //! Repairs damaged logs from other copies, also with crashes in between.
 
-use host::sim::{CrashKind, Node};
+use host::sim::CrashKind;
 
 use super::damaged_batches::*;
 use super::*;
@@ -32,16 +32,6 @@ pub(super) fn apply(fs: &Fs, log: &mut Log, mut patch: Patch) -> io::Result<bool
     }
     Ok(log.begin_rewrite(fs, &mut patch)?
         && patch.rewrite(fs).and_then(|()| log.finish_rewrite(fs, &patch))?)
-}
-
-/// Runs a disk job on a node. Returns None if the node crashes.
-pub(super) fn run_job<T: Send + 'static>(
-    world: &World,
-    node: &Node,
-    job: impl FnOnce(&Fs) -> T + Send + 'static,
-) -> Option<T> {
-    let disk = node.host().disk(Path::new("/d"));
-    world.block_on(Duration::from_secs(3600), async move { disk.run(job).await }).expect("it ends").ok()
 }
 
 /// A log in which the batches from `first` to `last` are zeroed.

@@ -148,11 +148,7 @@ fn a_log_with_remote_records_keeps_its_topic_id_across_a_power_failure() {
     for seed in 0..10 {
         let world = World::new(seed);
         let node = world.node("a");
-        let run = |body: fn(&Fs)| {
-            let disk = node.host().disk(Path::new("/d"));
-            let job = async move { disk.run(body).await };
-            world.block_on(Duration::from_secs(3600), job).expect("it ends").expect("it runs");
-        };
+        let run = |body: fn(&Fs)| run_job(&world, &node, body).expect("it runs");
         run(|fs| {
             filled(fs).delete_copied_segments(fs, Offset(90)).expect("deleted");
             ["/d", "/"].into_iter().for_each(|dir| fs.sync_dir(Path::new(dir)).expect("synced"));
@@ -173,16 +169,13 @@ fn a_crash_while_a_log_continues_after_the_bucket_leaves_an_old_an_empty_or_the_
     for (operations, kind) in (1..90).flat_map(|n| [(n, CrashKind::Process), (n, CrashKind::Power)]) {
         let world = World::new(operations);
         let node = world.node("a");
-        let run = |body: fn(&Fs) -> usize| {
-            let disk = node.host().disk(Path::new("/d"));
-            world.block_on(Duration::from_secs(3600), async move { disk.run(body).await }).expect("it ends")
-        };
+        let run = |body: fn(&Fs) -> usize| run_job(&world, &node, body);
         let prepare = |fs: &Fs| {
             let mut log = open(fs, false, &LogConfig::default());
             append(&mut log, fs, &idempotent(0, true), &LogConfig::default());
             log.flush(fs).and_then(|()| fs.sync_dir(Path::new("/"))).map_or(1, |()| 0)
         };
-        assert_eq!(run(prepare), Ok(0));
+        assert_eq!(run(prepare), Some(0));
         node.crash_after_operations(operations);
         let _ = run(|fs| {
             let Ok(mut log) = Log::open(fs, &files(false), &LogConfig::default(), 0) else { return 0 };
