@@ -1,7 +1,8 @@
 //! One round of the backup of a compacted log. `tiered::backup::Generations` describes the objects.
 //!
 //! ```text
-//!   load      once in a leader epoch, and after a failure: continue the newest generation if the log has its records
+//!   load      continue the newest generation if the log has its records
+//!   claim     once in a leader epoch, and after a failure: write its manifest, which invalidates delayed writes
 //!   extend    add the new records
 //!   begin     copy the whole log if no generation can continue, if it is damaged, or if most of its records are obsolete
 //!   delete    delete the generations that were replaced before the grace period
@@ -20,8 +21,8 @@ use replica::partition::Partition;
 use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};
 
-use super::BackupContext;
-use crate::tiering::{check_store, topic_entry};
+use super::{BackupContext, MEMORY_MAX};
+use crate::tiering::{check_store, store_id, topic_entry};
 
 /// A broker that reaches the controllers confirms its metadata within this time.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
@@ -34,6 +35,14 @@ pub(super) struct LogCopy {
     active: Vec<GenerationWriter>,
     /// The others, and the time after which they are complete no longer.
     replaced: Vec<(PartitionKeys, i64)>,
+    loaded_in: Period,
+}
+
+/// The objects are checked again after `MEMORY_MAX`, and when the operator has accepted another store.
+#[derive(Default, PartialEq)]
+struct Period {
+    number: u64,
+    store_id: Option<String>,
 }
 
 struct Round<'a> {
@@ -61,8 +70,9 @@ impl LogCopy {
         let confirmed_ms = context.logs.metadata.confirmed_ms();
         let round = Round { context, partition, leader_epoch, image, generations, confirmed_ms, gathering };
         let mut copy = match earlier {
-            Some(copy) => copy,
-            None => round.load().await?,
+            Some(copy) if copy.loaded_in == round.period() => copy,
+            Some(_) => round.load().await?,
+            None => round.load().await?.claim().await?,
         };
         let log_size = copy.extend(&round).await?;
         let is_damaged = *partition.backup_damage().borrow();
@@ -84,6 +94,13 @@ impl LogCopy {
         partition.set_backup_dir(&current.keys().dir);
         let coverage = Coverage { end_offset: current.end(), complete_ms: current.validity().complete_ms };
         Ok((copy, coverage))
+    }
+
+    async fn claim(mut self) -> Result<LogCopy, RemoteError> {
+        if let Some(current) = self.active.last_mut() {
+            current.claim().await?;
+        }
+        Ok(self)
     }
 
     /// Returns the size of the log.
@@ -134,6 +151,11 @@ impl LogCopy {
 }
 
 impl Round<'_> {
+    fn period(&self) -> Period {
+        let number = self.context.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs();
+        Period { number, store_id: store_id(self.image).map(str::to_owned) }
+    }
+
     async fn open(&self, keys: PartitionKeys, leader_epoch: i32) -> Result<GenerationWriter, RemoteError> {
         let log = RemoteLog::at(self.context.store, keys, Arc::default());
         GenerationWriter::open(log, leader_epoch).await
@@ -158,7 +180,7 @@ impl Round<'_> {
         let mut all = self.generations.list(self.context.bucket).await?;
         self.partition.set_backup_set_aside_bytes(set_aside_bytes(&all));
         all.retain(|generation| !generation.is_set_aside());
-        let mut copy = LogCopy::default();
+        let mut copy = LogCopy { loaded_in: self.period(), ..LogCopy::default() };
         if let Some(newest) = all.pop_if(|newest| newest.intact().is_some()) {
             self.resume(newest, &mut copy).await?;
         }

@@ -13,7 +13,7 @@ use settings::tiering::LogBackup;
 use tiered::backup::SCHEMAS_TOPIC;
 
 use super::compacted_log::LogCopy;
-use super::{BackupContext, MEMORY_MAX, PAUSE_MIN};
+use super::{BackupContext, PAUSE_MIN};
 
 /// The wait after a failure, unless the interval is shorter.
 const RETRY_WAIT: Duration = Duration::from_secs(10);
@@ -76,26 +76,20 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
         let Some(LogBackup { interval, has_copy_delay, .. }) = settings(context, partition, &image) else {
             return;
         };
-        // The objects are checked again from time to time, and when the operator has accepted another store.
-        let period = (
-            clock.now().since_start().as_secs() / MEMORY_MAX.as_secs(),
-            crate::tiering::store_id(&image).map(str::to_owned),
-        );
-        let earlier = memory.take().filter(|(earlier, _)| *earlier == period).map(|(_, copy)| copy);
         let mut wait = LogBackup::until_next(interval, clock.now());
         // A schema must not wait for other logs.
         let has_bundles = super::has_bundles(&image, has_copy_delay) && *topic != *SCHEMAS_TOPIC;
         let gathering = (has_bundles && crate::tiering::lineage(&image).is_some())
             .then(|| LogBackup::gathering(interval));
         let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
-        match LogCopy::round(context, (partition, leader_epoch), &image, gathering, earlier).await {
+        match LogCopy::round(context, (partition, leader_epoch), &image, gathering, memory.take()).await {
             Ok((copy, coverage)) => {
                 context.copied.state.lock().logs.insert(partition.id, (Some(coverage), clock.now()));
                 context.copied.has_changed.notify_one();
                 if std::mem::take(&mut is_failing) {
                     logging::info!( %topic, partition = index, "the backup of a compacted log works again");
                 }
-                (memory, wait) = (Some((period, copy)), next.saturating_since(clock.now()));
+                (memory, wait) = (Some(copy), next.saturating_since(clock.now()));
             }
             Err(error) => {
                 if !std::mem::replace(&mut is_failing, true) {

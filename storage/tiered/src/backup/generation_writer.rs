@@ -40,6 +40,11 @@ impl GenerationWriter {
         Ok(GenerationWriter { validity: writer.manifest().validity.unwrap_or_default(), log, writer, end })
     }
 
+    /// Writes the manifest unchanged, so that no delayed write can take effect. Its fence would exclude the next pieces.
+    pub async fn claim(&mut self) -> Result<(), RemoteError> {
+        self.writer.commit(Manifest::clone(self.manifest()), true).await
+    }
+
     pub fn end(&self) -> i64 {
         self.end
     }

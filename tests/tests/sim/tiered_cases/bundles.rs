@@ -1,13 +1,14 @@
 //! The copy delay: what bundles cost, what a restore finds in them, and when records leave them.
 
 use bucket::Operation;
-use bucket::sim::{Faults, Outage};
+use bucket::sim::{Fault, Faults, Outage};
 use futures_util::future::join_all;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
 use protocol::ids::ProducerId;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use tests::sim::Broken;
 use tests::sim::connections::{RETRY_TIMEOUT, Route};
 use tests::sim::invariants::tiered_logs;
 use tests::sim::tiered::{requests, restored};
@@ -16,12 +17,17 @@ use tiered::restore::{
     Found, Obstacle, Plan, PointQuery, Selection, cluster_sources, find_point, group_offsets,
 };
 
-use super::case::{Case, HOUR, Log, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate};
+use super::case::{Case, HOUR, Log, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate, simulate_seed};
 
 const DELAY: &str = "weir.remote.copy.max.delay.ms";
 const SETTINGS: &[(&str, &str)] = &[(DELAY, "2000"), ("weir.remote.backup.interval.ms", "1000")];
 const LARGE_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "100000000");
 const CONFIGS: &[(&str, &str)] = &[LARGE_SEGMENTS, ("unclean.leader.election.enable", "true")];
+const COMPACTED: &[(&str, &str)] = &[
+    ("remote.storage.enable", "false"),
+    ("cleanup.policy", "compact"),
+    ("weir.remote.backup.enable", "true"),
+];
 const BUNDLED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..ONE_BROKER };
 const REPLICATED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS };
 
@@ -359,12 +365,7 @@ fn a_failing_store_loses_no_record_and_collects_no_copies() {
 
 #[test]
 fn the_backup_of_a_compacted_log_continues_in_bundles_and_leaves_them_when_it_is_turned_off() {
-    let configs = &[
-        ("remote.storage.enable", "false"),
-        ("cleanup.policy", "compact"),
-        ("weir.remote.backup.enable", "true"),
-    ];
-    simulate(Setup { configs, ..REPLICATED }, async |case: Case| {
+    simulate(Setup { configs: COMPACTED, ..REPLICATED }, async |case: Case| {
         case.sleep(4).await;
         for leader in [12, 11] {
             case.update(15).await;
@@ -381,4 +382,41 @@ fn the_backup_of_a_compacted_log_continues_in_bundles_and_leaves_them_when_it_is
         case.sleep(70).await;
         assert_eq!((case.count_objects("/backup/0/"), case.bundles()), (0, Vec::new()));
     });
+}
+
+/// Returns the number of records that a restore finds, of two that were written before a failed write of the manifest
+/// and three after it. The write takes effect at the end, and has a fence because the copy delay was off.
+fn restored_after_a_late_manifest(configs: &'static [(&'static str, &'static str)]) -> usize {
+    let is_compacted = configs == COMPACTED;
+    simulate_seed(1, Broken::default(), Setup { configs, ..BUNDLED }, async move |case: Case| {
+        let (cluster, host) = (&case.cluster, &case.endpoints.host);
+        // With the newest version, compacted logs use bundles also without a copy delay.
+        case.lower_weir_version(3).await;
+        case.update(2).await;
+        case.sleep(4).await;
+        let late = Faults { key_suffix: "/manifest", late_max: 100 * HOUR, ..Faults::always(Fault::Late) };
+        cluster.store.set_faults(late);
+        for delay_ms in ["-1", "2000"] {
+            case.configure(&[(DELAY, delay_ms)]).await.unwrap();
+        }
+        assert!(cluster.store.fault_counts()[&Fault::Late] > 0);
+        cluster.store.set_faults(Faults::default());
+        case.update(3).await;
+        case.sleep(15).await;
+        case.kill(11).await;
+        cluster.store.apply_pending_writes();
+        let source = restored::source(case.id, Selection::Live, is_compacted);
+        let plan = restored::plan(cluster, host, &source, 0).await;
+        restored::records(cluster, host, &source, &plan).await.len()
+    })
+}
+
+#[test]
+fn a_late_manifest_hides_no_newer_records_of_a_tiered_log() {
+    assert_eq!(restored_after_a_late_manifest(CONFIGS), 5);
+}
+
+#[test]
+fn a_late_manifest_hides_no_newer_records_of_a_compacted_log() {
+    assert_eq!(restored_after_a_late_manifest(COMPACTED), 5);
 }
