@@ -18,11 +18,11 @@ use protocol::InternalTopic;
 use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::ids::Offset;
 use replica::partition::Partition;
-use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
+use tiered::backup::{BackupKeys, Coverage, Generation, GenerationWriter, Generations, Progress, delete_dir};
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};
 
 use super::{BackupContext, MEMORY_MAX};
-use crate::tiering::{check_store, store_id, topic_entry};
+use crate::tiering::{check_store, lineage, store_id, topic_entry};
 
 /// A broker that reaches the controllers confirms its metadata within this time.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
@@ -117,6 +117,7 @@ impl LogCopy {
             if continues && (at + 1 == count || !overlaps) {
                 self.active.push(writer);
             } else {
+                round.recall_progress(&mut writer).await?;
                 self.replaced.push((
                     writer.keys().clone(),
                     round.used_until_ms(writer.keys(), writer.manifest(), writer.validity()),
@@ -223,6 +224,7 @@ impl Round<'_> {
         known.into_iter().for_each(|coverage| writer.recall(coverage));
         if !self.partition.continues(writer.last_records()).await? {
             logging::warn!( %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
+            self.recall_progress(&mut writer).await?;
             writer.finish(true).await?;
             self.measure_set_aside().await?;
         } else if writer.is_complete().await? {
@@ -230,6 +232,20 @@ impl Round<'_> {
         } else {
             logging::warn!( %topic, partition, dir = keys.dir, "objects of a backup are missing; copying the log again");
             copy.replaced.push((keys, now_ms));
+        }
+        Ok(())
+    }
+
+    /// Only the progress of the brokers shows until when a quiet log was complete, and they will replace it. A
+    /// generation that ends must therefore store that time.
+    async fn recall_progress(&self, writer: &mut GenerationWriter) -> Result<(), RemoteError> {
+        let Some(lineage) = lineage(self.image) else { return Ok(()) };
+        let keys = BackupKeys::new(self.context.layout, &lineage.to_string());
+        let (all, _damaged) = Progress::read_all(self.context.bucket, &keys).await?;
+        let (topic_id, partition) = (self.partition.id.topic_id.to_string(), self.partition.id.partition);
+        for coverage in all.iter().flat_map(|progress| progress.coverages_of(&topic_id, partition)) {
+            // A clock that is ahead must not make this generation look newer than the next one.
+            writer.recall(Coverage { complete_ms: coverage.complete_ms.min(self.confirmed_ms), ..coverage });
         }
         Ok(())
     }

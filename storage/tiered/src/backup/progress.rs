@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bucket::Bucket;
 use serde::{Deserialize, Serialize};
 
+use super::BackupKeys;
 use crate::document::Document;
+use crate::error::{RemoteError, repeated};
 
 /// A leader's statement about a log: no record from `end_offset` on was appended before `complete_ms`. It stays true
 /// after the leader has changed.
@@ -35,6 +38,21 @@ impl Document for Progress {
 }
 
 impl Progress {
+    /// The progress of all brokers, and the errors of the damaged documents.
+    pub async fn read_all(
+        bucket: &Bucket,
+        keys: &BackupKeys,
+    ) -> Result<(Vec<Progress>, Vec<RemoteError>), RemoteError> {
+        let (mut progress, mut errors) = (Vec::new(), Vec::new());
+        for object in bucket.list(&keys.progress_dir()).await? {
+            match repeated(|| Progress::read(bucket, &object.key)).await {
+                Err(error @ RemoteError::Damaged { .. }) => errors.push(error),
+                read => progress.extend(read?.map(|(found, _)| found)),
+            }
+        }
+        Ok((progress, errors))
+    }
+
     /// Drops the coverages that are too old for any point that can be restored.
     pub fn forget_before(&mut self, time_ms: i64) {
         self.coverages.retain(|_, coverages| {

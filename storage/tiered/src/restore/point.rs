@@ -22,7 +22,7 @@ use crate::backup::{
 };
 use crate::bundles::Catalog;
 use crate::document::Document;
-use crate::error::{RemoteError, repeated};
+use crate::error::RemoteError;
 use crate::layout::Layout;
 
 const LOGS_AT_ONCE: usize = 16;
@@ -108,21 +108,6 @@ struct Visit<'a> {
     is_later: bool,
 }
 
-/// The progress of all brokers, and the errors of the damaged documents.
-pub(super) async fn read_progress(
-    bucket: &Bucket,
-    keys: &BackupKeys,
-) -> Result<(Vec<Progress>, Vec<RemoteError>), RemoteError> {
-    let (mut progress, mut errors) = (Vec::new(), Vec::new());
-    for object in bucket.list(&keys.progress_dir()).await? {
-        match repeated(|| Progress::read(bucket, &object.key)).await {
-            Err(error @ RemoteError::Damaged { .. }) => errors.push(error),
-            read => progress.extend(read?.map(|(found, _)| found)),
-        }
-    }
-    Ok((progress, errors))
-}
-
 /// Only reads.
 pub async fn find_point(
     bucket: &Bucket,
@@ -131,7 +116,7 @@ pub async fn find_point(
     query: &PointQuery,
 ) -> Result<Found, RemoteError> {
     let keys = BackupKeys::new(layout, lineage);
-    let (progress, errors) = read_progress(bucket, &keys).await?;
+    let (progress, errors) = Progress::read_all(bucket, &keys).await?;
     let versions = keys.cluster_history().times(bucket).await?;
     let purged =
         PurgedTopics::read(bucket, &keys.purged()).await?.map(|(found, _)| found).unwrap_or_default();

@@ -9,11 +9,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::{CollectMap, Uuid};
 
-use super::point::read_progress;
 use super::{Selection, TopicDir, log_copies, point_offsets, restored_source};
 use crate::backup::{
-    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup,
-    is_in_bucket,
+    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, PURGING, Progress, SavedGroup, SavedTopic,
+    has_backup, is_in_bucket,
 };
 use crate::bundles::Catalog;
 use crate::document::Document;
@@ -114,7 +113,7 @@ pub struct Summary {
 
 impl ClusterSource {
     pub async fn summary(&self, bucket: &Bucket) -> Result<Summary, RemoteError> {
-        let (progress, _) = read_progress(bucket, &BackupKeys::new(&self.layout, &self.lineage)).await?;
+        let (progress, _) = Progress::read_all(bucket, &BackupKeys::new(&self.layout, &self.lineage)).await?;
         let running_until_ms = progress.iter().map(|one| one.history_complete_ms).max().filter(|ms| *ms > 0);
         let catalog = Catalog::new(bucket, &self.layout);
         catalog.load().await?;
@@ -169,7 +168,7 @@ pub async fn copied_ends(
 ) -> Result<BTreeMap<(String, i32), i64>, RemoteError> {
     let mut newest: BTreeMap<(String, i32), Coverage> = BTreeMap::new();
     for (topic_id, coverages) in
-        read_progress(bucket, keys).await?.0.into_iter().flat_map(|one| one.coverages)
+        Progress::read_all(bucket, keys).await?.0.into_iter().flat_map(|one| one.coverages)
     {
         for (partition, coverage) in coverages {
             let known = newest.entry((topic_id.clone(), partition)).or_insert(coverage);

@@ -151,3 +151,26 @@ fn bundles_keep_the_points_before_and_after_compaction_has_overtaken_the_backup(
         assert!(case.has_point(early_ms).await && case.has_point(case.now_ms() - 4000).await);
     });
 }
+
+#[test]
+fn the_points_of_a_quiet_log_survive_an_outage_in_which_its_leader_changes() {
+    for leaders in [[12, 11, 11], [12, 12, 11]] {
+        simulate(Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS }, async move |case: Case| {
+            case.update(5).await;
+            case.sleep(10).await;
+            let quiet_ms = case.now_ms();
+            case.sleep(5).await;
+            assert!(case.has_point(quiet_ms).await);
+            case.cluster.store.set_outage(Some(Outage::Rejecting));
+            case.place(&[leaders[0]]).await;
+            case.place(&[leaders[1]]).await;
+            case.update(25).await;
+            case.sleep(10).await;
+            case.cluster.store.end_outages();
+            assert_eq!(case.generation_ends().await, [5, 30]);
+            case.place(&[leaders[2]]).await;
+            case.sleep(5).await;
+            assert!(case.has_point(quiet_ms).await, "{leaders:?}");
+        });
+    }
+}
