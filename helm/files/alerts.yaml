@@ -606,7 +606,8 @@ groups:
             $labels.job }}.
           description: >-
             A restore would lack the changes of topics, settings and offsets since then. The log of the broker has the
-            reason, in a line with "cannot back up".
+            reason, in a line with "cannot back up". An open transaction also stops the backup of a compacted topic: see
+            `weir transaction find-hanging --all`.
 
       - alert: MirrorStopped
         expr: >-

@@ -83,7 +83,7 @@ pub(crate) struct Copied {
 struct CopiedState {
     /// The image whose state is the newest in the history.
     image: Option<Arc<Image>>,
-    /// For each compacted log that this broker copies: its last coverage, and when a copy last succeeded.
+    /// For each compacted log that this broker copies: its last coverage, and when the copy was last current.
     logs: BTreeMap<PartitionId, (Option<Coverage>, Instant)>,
 }
 

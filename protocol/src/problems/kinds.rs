@@ -319,7 +319,8 @@ kinds! {
         Cluster, ["instance"], Alert(5), Warns("backups"),
         "The last backup is old",
         "A restore would lack the changes of topics, settings and offsets since then. The log of the broker has \
-         the reason, in a line with \"cannot back up\".",
+         the reason, in a line with \"cannot back up\". An open transaction also stops the backup of a compacted \
+         topic: see `weir transaction find-hanging --all`.",
         "";
 
     MirrorStopped = 41, "MirrorStopped", Critical,

@@ -208,7 +208,7 @@ impl Transaction {
         });
         batch.append(
             std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64,
-            None,
+            Some(id.as_bytes()),
             Some(id.as_bytes()),
             &[],
         );

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use host::{Clock, Instant};
 use metadata::Image;
 use protocol::ids::{Offset, PartitionId};
 use replica::partition::{Partition, Role};
@@ -84,7 +85,8 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
         let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
         match LogCopy::round(context, (partition, leader_epoch), &image, gathering, memory.take()).await {
             Ok((copy, coverage)) => {
-                context.copied.state.lock().logs.insert(partition.id, (Some(coverage), clock.now()));
+                let current_at = instant_of(clock, coverage.complete_ms);
+                context.copied.state.lock().logs.insert(partition.id, (Some(coverage), current_at));
                 context.copied.has_changed.notify_one();
                 if std::mem::take(&mut is_failing) {
                     logging::info!( %topic, partition = index, "the backup of a compacted log works again");
@@ -112,6 +114,12 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
             () = new_schemas(context, partition, end), if *topic == *SCHEMAS_TOPIC => {}
         }
     }
+}
+
+/// A past time on the monotonic clock, or the start of the broker if that is later.
+fn instant_of(clock: &Clock, wall_ms: i64) -> Instant {
+    let age = Duration::from_millis(clock.wall_ms().saturating_sub(wall_ms).max(0).unsigned_abs());
+    Instant::from_start(clock.now().since_start().saturating_sub(age))
 }
 
 /// Returns when the log has records after `end`. A schema should reach the bucket before the records that use it.

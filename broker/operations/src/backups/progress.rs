@@ -24,7 +24,7 @@ pub(super) async fn run(context: &BackupContext<'_>) {
     let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
     let (mut memory, mut saving) = (None, Warning::new("cannot record the progress of the backup"));
     loop {
-        let oldest_copy = context.copied.state.lock().logs.values().map(|(_, succeeded)| *succeeded).min();
+        let oldest_copy = context.copied.state.lock().logs.values().map(|(_, current_at)| *current_at).min();
         context.store.last_backups.set(COMPACTED, oldest_copy.unwrap_or(clock.now()));
         let image = metadata.applied();
         let mut interval = context.interval();

@@ -4,6 +4,8 @@ use tests::wait::LONG_WAIT;
 
 use super::*;
 
+const COMPACTED: &str = "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true";
+
 #[test]
 fn acls_and_quotas_are_restored_and_the_report_counts_the_users() {
     let bucket = tempfile::tempdir().unwrap();
@@ -176,4 +178,16 @@ fn the_backup_grows_old_while_the_topic_of_offsets_cannot_be_created() {
     site.create("t", TIERED);
     let age = || site.nodes[0].sample("weir_remote_backup_age_seconds{part=\"cluster\"}");
     LONG_WAIT.until("the backup is old", || age() > Some(3.0));
+}
+
+#[test]
+fn the_backup_of_a_compacted_topic_ages_while_a_transaction_is_open() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    site.create("t", COMPACTED);
+    let age = || site.nodes[0].sample("weir_remote_backup_age_seconds{part=\"compacted\"}");
+    let open = Transaction::begin(&site, "t", "open");
+    LONG_WAIT.until("the backup is old", || age() > Some(5.0));
+    open.end(true);
+    LONG_WAIT.until("the backup is current", || age() < Some(5.0));
 }
