@@ -38,7 +38,7 @@ use stored::Stored;
 
 pub use point::{Found, Obstacle, Point, PointQuery, find_point};
 pub use sources::{
-    ClusterSource, Entries, SavedGroups, Summary, cluster_sources, copied_ends, entries, group_offsets,
+    ClusterSource, Entries, SavedGroups, Summary, cluster_sources, entries, group_offsets, last_coverages,
     partition_count, postpone_purge,
 };
 pub use stored::Selection;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::Uuid;
 use protocol::bounds::CLOCK_ERROR_MS;
-use protocol::{CollectMap, Uuid};
 
 use super::{Selection, TopicDir, log_copies, point_offsets, restored_source};
 use crate::backup::{
@@ -161,11 +161,11 @@ impl ClusterSource {
     }
 }
 
-/// The offset up to which its last leader had copied each log, by topic id and partition.
-pub async fn copied_ends(
+/// How far its last leader had copied each log, by topic id and partition.
+pub async fn last_coverages(
     bucket: &Bucket,
     keys: &BackupKeys,
-) -> Result<BTreeMap<(String, i32), i64>, RemoteError> {
+) -> Result<BTreeMap<(String, i32), Coverage>, RemoteError> {
     let mut newest: BTreeMap<(String, i32), Coverage> = BTreeMap::new();
     for (topic_id, coverages) in
         Progress::read_all(bucket, keys).await?.0.into_iter().flat_map(|one| one.coverages)
@@ -175,7 +175,7 @@ pub async fn copied_ends(
             *known = std::cmp::max_by_key(*known, coverage, |one| (one.complete_ms, one.end_offset));
         }
     }
-    Ok(newest.into_iter().map(|(log, coverage)| (log, coverage.end_offset)).collect_map())
+    Ok(newest)
 }
 
 /// The state of a cluster without its object `cluster`, and where that state is from.

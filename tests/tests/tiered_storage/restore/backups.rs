@@ -191,3 +191,26 @@ fn the_backup_of_a_compacted_topic_ages_while_a_transaction_is_open() {
     open.end(true);
     LONG_WAIT.until("the backup is current", || age() < Some(5.0));
 }
+
+#[test]
+fn groups_must_be_reset_only_if_a_topic_lacks_records_and_not_if_it_is_quiet() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    lost.create("quiet", COMPACTED);
+    lost.create("empty", &format!("-p 1 {TIERED}"));
+    lost.weir("produce quiet --key k -v once");
+    let advice_after_a_commit_of = |group: &str, group_count| {
+        points::moment();
+        lost.weir(&format!("group reset-offsets {group} -t quiet:0 --to-latest --execute"));
+        lost.wait_for_backup(2, group_count);
+        points::wait_for_point(&site, &format!("{} --ignore-topic empty", points::moment()));
+        let report = site.cli.run("cluster restore --dry-run").err;
+        report.lines().find(|line| line.contains("Reset them")).map(str::to_owned)
+    };
+    assert_eq!(advice_after_a_commit_of("early", 1), None);
+    // This record stays in the open segment.
+    lost.fill("empty", 0, 1);
+    let advice = advice_after_a_commit_of("late", 2).unwrap();
+    assert!(advice.contains("late. Reset them") && advice.contains("--to-datetime"), "{advice}");
+}

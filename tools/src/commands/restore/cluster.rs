@@ -11,10 +11,10 @@ use metadata::documents::RUN_TIME_SETTINGS;
 use protocol::calendar::in_utc;
 use tiered::Layout;
 use tiered::backup::{
-    Access, Backup, BackupKey, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup,
+    Access, Backup, BackupKey, BackupKeys, ClusterState, Coverage, PURGING, SavedTopic, Settings, has_backup,
     is_in_bucket,
 };
-use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
+use tiered::restore::{self, ClusterSource, Plan, Receipt, SavedGroups, Selection, Source, TopicDir};
 
 use super::comparison::Expected;
 use super::topics::{self, Restored, Wanted};
@@ -38,7 +38,7 @@ struct Content {
     /// It is the backup of the running cluster, which is only checked.
     is_own: bool,
     /// How far the brokers had copied each log, by topic id and partition.
-    copied_ends: BTreeMap<(String, i32), i64>,
+    coverages: BTreeMap<(String, i32), Coverage>,
     /// With `--time`: the point, and the plans of the partitions by topic id.
     point: Option<(i64, BTreeMap<String, Vec<Plan>>)>,
 }
@@ -174,7 +174,7 @@ impl Content {
         let topics = backup.as_ref().map_or(&[][..], |backup| &backup.state.topics);
         let groups =
             restore::group_offsets(&destination.bucket, &layout, &keys, topics).await.map_err(to_message)?;
-        let copied_ends = restore::copied_ends(&destination.bucket, &keys).await.map_err(to_message)?;
+        let coverages = restore::last_coverages(&destination.bucket, &keys).await.map_err(to_message)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
         let Some(mut query) = query else {
             return Ok(Content {
@@ -182,7 +182,7 @@ impl Content {
                 groups,
                 selection,
                 is_own,
-                copied_ends,
+                coverages,
                 layout,
                 lineage,
                 point: None,
@@ -201,7 +201,7 @@ impl Content {
             groups,
             selection,
             is_own,
-            copied_ends,
+            coverages,
             layout,
             lineage,
             point: Some((found.time_ms, found.plans)),
@@ -278,11 +278,11 @@ impl Content {
             let receipts = restored.iter().flat_map(|restored| &restored.receipts).zip(0..);
             for (receipt, partition) in receipts.filter(|(receipt, _)| receipt.gaps.is_empty()) {
                 let (name, from) = (&topic.name, receipt.source_end.unwrap_or(i64::MAX));
-                let text = match self.copied_ends.get(&(topic.source.dir.id.to_string(), partition)) {
+                let text = match self.coverage(topic, partition).map(|it| it.end_offset) {
                     Some(end @ 1..) if receipt.end_offset == 0 => format!(
                         "all objects of partition {partition} of {name} are missing; it was copied up to offset {end}"
                     ),
-                    Some(&end) if from < end && !receipt.has_set_aside => format!(
+                    Some(end) if from < end && !receipt.has_set_aside => format!(
                         "the objects of offsets {} of partition {partition} of {name} are missing",
                         report::ranges(&[(from, end)])
                     ),
@@ -292,6 +292,16 @@ impl Content {
             }
         }
         lost
+    }
+
+    fn coverage(&self, topic: &Wanted, partition: i32) -> Option<&Coverage> {
+        self.coverages.get(&(topic.source.dir.id.to_string(), partition))
+    }
+
+    /// Until when a restored partition lacks no record. For a quiet one, that is later than its last record.
+    fn complete_ms(&self, topic: &Wanted, partition: i32, receipt: &Receipt) -> Option<i64> {
+        let coverage = self.coverage(topic, partition).filter(|it| it.end_offset <= receipt.end_offset);
+        receipt.until_ms.max(coverage.map(|it| it.complete_ms))
     }
 
     /// Partitions end at different times. Names the groups whose offsets are later than the earliest end.
@@ -304,7 +314,12 @@ impl Content {
         let (mut ends, mut transactional) = (Vec::new(), Vec::new());
         for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_in_bucket()) {
             let Ok(Restored { receipts, .. }) = restored else { continue };
-            ends.extend(receipts.iter().map(|receipt| receipt.until_ms));
+            ends.extend(
+                receipts
+                    .iter()
+                    .zip(0..)
+                    .map(|(receipt, partition)| self.complete_ms(topic, partition, receipt)),
+            );
             transactional
                 .extend(receipts.iter().any(|it| it.has_transactions).then_some(topic.name.as_str()));
         }
@@ -312,7 +327,7 @@ impl Content {
             let names = report::some_of(&transactional);
             remarks.note(format!("a transaction may come back in one partition and not in another, unless you use --time: {names}"));
         }
-        // None sorts first: the end of a partition without any record in the bucket is unknown.
+        // None sorts first: the end of a partition without any record or coverage in the bucket is unknown.
         let Some(end_ms) = ends.iter().copied().min() else { return };
         // The output of a delivery is not in the cluster, and a reset of its group would remove its state.
         let of_deliveries = metadata::deliveries::group_of("");
