@@ -190,7 +190,7 @@ fn one_topic_is_restored_as_it_was_at_a_time_while_it_exists() {
     site.create("t", &format!("-p 1 {TIERED}"));
     site.weir("group reset-offsets billing -t t:0 --to-earliest --execute");
     // This topic holds back the point of the cluster, but not that of another topic.
-    site.create("slow", &format!("-p 1 {TIERED} -c weir.remote.copy.max.delay.ms=3600000"));
+    site.create("slow", &format!("-p 1 {TIERED} -c weir.remote.copy.max.delay.ms=-1"));
     site.fill("slow", 0, 1);
     site.fill("t", 0, 3);
     let (records, time) = (site.records("t", "-p 0"), moment());
@@ -207,6 +207,7 @@ fn one_topic_is_restored_as_it_was_at_a_time_while_it_exists() {
     };
     assert_eq!(values(&site.records("old", "-p 0")), values(&records));
     assert_eq!(site.records("t", "-p 0").len(), 5);
+    site.cli.assert_fails(&format!("topic restore slow --time {time} --as none"), "partition 0 of slow. ");
     site.cli
         .assert_fails(&format!("topic restore later --time {time} --as none"), "was not in the bucket at");
 }

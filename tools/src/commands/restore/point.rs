@@ -71,7 +71,7 @@ pub(super) async fn find(
 ) -> Result<Point, String> {
     let Found { point, obstacle, errors } =
         restore::find_point(bucket, layout, lineage, query).await.map_err(|error| error.to_string())?;
-    let mut why = obstacle.as_ref().map(describe).unwrap_or_default();
+    let mut why = obstacle.as_ref().map(|it| describe(it, query)).unwrap_or_default();
     for error in errors {
         why.push_str(&format!(", and {error}"));
         report::flaw(remarks, is_dry_run, error.to_string());
@@ -113,8 +113,10 @@ pub(super) async fn check_latest(
     let found = restore::find_point(&destination.bucket, &destination.layout, lineage, &query).await;
     let Found { point, obstacle, errors } = found.map_err(|error| error.to_string())?;
     errors.into_iter().for_each(|error| remarks.failure(error.to_string()));
-    let (time_ms, why) =
-        (point.map(|point| point.time_ms), obstacle.as_ref().map(describe).unwrap_or_default());
+    let (time_ms, why) = (
+        point.map(|point| point.time_ms),
+        obstacle.as_ref().map(|it| describe(it, &query)).unwrap_or_default(),
+    );
     let age_ms = time_ms.map(|time_ms| (destination.client.host.clock().wall_ms() - time_ms).max(0));
     let text = match time_ms.zip(age_ms) {
         Some((time_ms, age_ms)) => format!(
@@ -132,7 +134,12 @@ pub(super) async fn check_latest(
     Ok(time_ms.map(in_utc).into())
 }
 
-fn describe(obstacle: &Obstacle) -> String {
+fn describe(obstacle: &Obstacle, query: &PointQuery) -> String {
+    // Only the restore of a cluster has the option.
+    let advice = |topic: &str, effect: &str| match query.topic_id {
+        Some(_) => String::new(),
+        None => format!(" (--ignore-topic {topic} {effect})"),
+    };
     match obstacle {
         Obstacle::NoHistory => {
             "the bucket has no history of this cluster, which brokers write from weir.version 2 on".to_owned()
@@ -145,15 +152,16 @@ fn describe(obstacle: &Obstacle) -> String {
         }
         Obstacle::HistoryEnds(ms) => format!("the last backup is from {}", in_utc(*ms)),
         Obstacle::Missing(topic, partition, offsets) => format!(
-            "the objects of offsets {} of partition {partition} of {topic} are missing or unreadable (--ignore-topic \
-             {topic} leaves them out)",
-            report::ranges(&[*offsets])
+            "the objects of offsets {} of partition {partition} of {topic} are missing or unreadable{}",
+            report::ranges(&[*offsets]),
+            advice(topic, "leaves them out")
         ),
         Obstacle::Log(topic, partition) if protocol::InternalTopic::of(topic).is_some() => {
             format!("the offsets of groups were not saved later (partition {partition} of {topic})")
         }
         Obstacle::Log(topic, partition) => format!(
-            "no later copy is complete for partition {partition} of {topic} (--ignore-topic {topic} accepts that)"
+            "no later copy is complete for partition {partition} of {topic}{}",
+            advice(topic, "accepts that")
         ),
     }
 }
