@@ -19,6 +19,9 @@ pub fn next_step(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::ConcurrentTransactions => {
             "its transaction is still ending; `weir transaction describe` shows the partitions, which must be writable"
         }
+        ErrorCode::UnstableOffsetCommit => {
+            "an open transaction is committing offsets of the group; `weir transaction list` shows the open ones"
+        }
         ErrorCode::InvalidReplicationFactor => "`weir cluster describe` shows how many brokers there are",
         ErrorCode::InvalidPartitions => {
             "the partition count can only be increased; `weir topic describe` shows it"

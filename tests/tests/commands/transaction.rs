@@ -185,7 +185,7 @@ fn check_list_describe_and_fence(cli: &Cli) {
     cli.run("transaction abort open --dry-run").out();
     assert_eq!(cli.committed("t"), "", "the open transaction blocks the committed one");
     let warning = || cli.run("consume t --from earliest --exit-at-end --read-committed").err;
-    assert!(warning().contains("t-0 has an open transaction at offset 0"), "{}", warning());
+    assert!(warning().contains("open transactions, which begin in t-0 at offset 0;"), "{}", warning());
     assert_eq!(cli.rows("transaction abort open", &["state_before", "fenced"]), json!([["Ongoing", true]]));
     assert_eq!(cli.committed("t"), "007\n");
     assert_eq!(warning(), "");

@@ -15,6 +15,7 @@ use ::client::consumer::{Connections, Consumer, ConsumerOptions, Event, OffsetRe
 use admin::client::{Client, no_such_partition, to_message};
 use admin::offsets::{LATEST, Offsets};
 use admin::position::Position;
+use admin::words::list_at_most;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::NamedPartition;
 
@@ -27,7 +28,7 @@ use crate::progress::Progress;
 pub use template::Template;
 
 const GROUP_IS_AT_END: &str =
-    "the group has no unread records for this member; a new group starts at --from, whose default is latest";
+    "this member can read no further record now; a new group starts at --from, whose default is latest";
 
 /// The ids that the topics had when the command started.
 type TopicIds = BTreeMap<Str, Uuid>;
@@ -73,11 +74,11 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     }
     if args.exit_at_end
         && args.read_committed
-        && let Some(((topic, index), offset)) = first_open_transaction(&client, &partitions).await
+        && let Some(places) = open_transactions(&client, &partitions).await
     {
         warn(&format!(
-            "--exit-at-end: {topic}-{index} has an open transaction at offset {offset}, so the output may lack later \
-             records; see `weir transaction list`"
+            "--exit-at-end: the output may lack the records after open transactions, which begin in {places}; see \
+             `weir transaction list`"
         ));
     }
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
@@ -94,15 +95,16 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     }
 }
 
-/// A partition with an open transaction, and its last stable offset. The reading itself reports errors.
-async fn first_open_transaction(
-    client: &Client,
-    partitions: &[NamedPartition],
-) -> Option<(NamedPartition, i64)> {
+/// Lists the partitions with an open transaction, and their last stable offsets. The reading itself reports errors.
+async fn open_transactions(client: &Client, partitions: &[NamedPartition]) -> Option<String> {
+    const PARTITIONS_MAX: usize = 10;
     // In this order, new records cannot look like an open transaction.
     let ends = offsets_at(client, false, partitions, &Position::Latest).await.ok()?;
-    let stable_ends = offsets_at(client, true, partitions, &Position::Latest).await.ok()?;
-    stable_ends.into_iter().find(|(partition, stable_end)| *stable_end < ends[partition])
+    let mut stable_ends = offsets_at(client, true, partitions, &Position::Latest).await.ok()?;
+    stable_ends.retain(|partition, stable_end| *stable_end < ends[partition]);
+    let places =
+        stable_ends.iter().map(|((topic, index), offset)| format!("{topic}-{index} at offset {offset}"));
+    (!stable_ends.is_empty()).then(|| list_at_most(places, PARTITIONS_MAX))
 }
 
 async fn without_group(
