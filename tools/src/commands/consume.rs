@@ -78,7 +78,7 @@ pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Resul
     {
         warn(&format!(
             "--exit-at-end: the output may lack the records after open transactions, which begin in {places}; see \
-             `weir transaction list`"
+             `weir transaction find-hanging --all`"
         ));
     }
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
