@@ -136,7 +136,10 @@ fn a_rejoin_saves_only_the_lost_records_after_the_primary_has_deleted_the_common
     west.run("mirror rejoin dr --execute");
     let saved = west.cli.rows("mirror replay dr", &["topic", "records"]);
     assert_eq!(saved, json!([["t", 2], ["t", 2]]));
-    assert!(west.cli.run("mirror replay dr").err.contains("would get them again"));
+    for preview in ["mirror replay dr", "mirror replay dr --records"] {
+        let warning = west.cli.run(preview).err;
+        assert!(warning.contains("append 4 record(s)") && warning.contains("get them again"), "{warning}");
+    }
     assert!(west.cli.run("mirror replay dr --execute").err.contains("appended 4 record(s)"));
     WAIT.until("the former primary follows", || values(&east, "t") == values(&west, "t"));
 }

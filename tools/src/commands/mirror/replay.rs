@@ -67,10 +67,7 @@ async fn replay(client: &Client, args: &MirrorReplayArgs) -> Result<Output, Admi
     let mut notes = missing_partitions(client, &pending).await?;
     if !args.execute && !pending.is_empty() {
         let records: u64 = pending.values().map(|count| count.records - count.replayed).sum();
-        notes.push(format!(
-            "--execute would append {records} record(s) to their topics; consumers and deliveries that have processed \
-             them in the former primary would get them again"
-        ));
+        notes.push(effects_of(records));
     } else if let Some(why) = notes.first() {
         return Err(AdminError::new(ErrorKind::NotFound, format!("nothing was replayed: {why}")));
     } else if !pending.is_empty() {
@@ -109,6 +106,13 @@ async fn replay(client: &Client, args: &MirrorReplayArgs) -> Result<Output, Admi
     Ok(output)
 }
 
+fn effects_of(records: u64) -> String {
+    format!(
+        "--execute would append {records} record(s) to their topics; consumers and deliveries that have processed them \
+         in the former primary would get them again, and in a compacted topic they would overwrite newer values"
+    )
+}
+
 /// The former primary may have created topics and partitions that were never copied.
 async fn missing_partitions(client: &Client, pending: &Counts) -> Result<Vec<String>, AdminError> {
     client.metadata(None).await?;
@@ -127,19 +131,24 @@ async fn list_records(client: &Client, args: &MirrorReplayArgs) -> Result<Output
     let mut output =
         Output::new(&["topic", "partition", "offset", "status", "replayed", "timestamp", "key", "value"]);
     let mut reader = Reader::new(client).await?;
-    let mut bytes = 0;
+    let (mut bytes, mut pending) = (0, 0);
     while let Some((saved_in, records)) = reader.next().await? {
         for saved in records.iter().filter(|it| args.lists(&it.origin.topic, it.origin.status)) {
             bytes += ROW_BYTES
                 + saved.record.key.iter().chain(&saved.record.value).map(|it| it.len()).sum::<usize>();
+            pending +=
+                u64::from(!saved.is_replayed && args.replays(&saved.origin.topic, saved.origin.status));
             output.row(row(saved));
         }
         if bytes > LISTED_BYTES_MAX {
             output.failure(format!(
                 "there are too many records to list; read them with `weir consume {saved_in}`"
             ));
-            break;
+            return Ok(output);
         }
+    }
+    if pending > 0 {
+        output.note(effects_of(pending));
     }
     Ok(output)
 }
