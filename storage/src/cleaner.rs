@@ -100,6 +100,8 @@ pub(crate) struct Plan {
     /// The batch that ends here is kept, at least as an empty batch. Later batches could still be lost, and a new
     /// replica would then need it to reach the log end.
     pub(crate) last_kept_end: Option<i64>,
+    /// The markers of all transactions in the sources are below this offset.
+    pub(crate) markers_end: i64,
     /// The first offsets of the leader epochs after 0, in order.
     pub(crate) epoch_starts: Vec<i64>,
     /// The number of truncations and repairs of the log. Another one invalidates the plan.
@@ -123,8 +125,8 @@ pub struct CleaningStats {
 pub struct CleanedSegment {
     pub(crate) sources: Vec<i64>,
     pub(crate) size_bytes: u64,
-    /// The records below this offset have replaced those that the segment lacks.
-    pub(crate) known_to: i64,
+    /// The records and commit markers below this offset have replaced the records that the segment lacks.
+    pub(crate) replacements_end: i64,
     pub(crate) cuts: u64,
 }
 
@@ -155,6 +157,8 @@ pub struct Cleaning {
     transactions: Transactions,
     /// The end of the range that `newest` covers.
     known_to: i64,
+    /// Like `known_to`, but it includes the markers that have committed those records.
+    replacements_end: i64,
     is_known: bool,
     survivors: Survivors,
     output: Option<Output>,
@@ -184,6 +188,7 @@ impl Cleaning {
             newest: NewestOffsets::new(rules.buffer_bytes, plan.first_dirty, end, rules.secret),
             transactions: Transactions::new(&later),
             known_to: plan.first_dirty,
+            replacements_end: 0,
             is_known: false,
             survivors: Survivors::new(plan.first_dirty..end.max(plan.first_dirty)),
             output: None,
@@ -270,6 +275,8 @@ impl Cleaning {
             return Ok(());
         }
         self.is_known = true;
+        self.replacements_end =
+            if self.transactions.awaits_commit() { self.plan.markers_end } else { self.known_to };
         self.newest.all().for_each(|offset| self.survivors.note(offset));
         self.survivors.end_at(self.known_to);
         self.sources.restart();
@@ -347,7 +354,9 @@ impl Cleaning {
                 }
                 let output = self.output.take().expect("it is being written");
                 self.stats.written_bytes += output.size_bytes();
-                Ok(output.finish(fs, &self.plan, &self.rules, self.known_to)?.map(CleaningStep::Cleaned))
+                Ok(output
+                    .finish(fs, &self.plan, &self.rules, self.replacements_end)?
+                    .map(CleaningStep::Cleaned))
             }
             Item::End => Ok(None),
         }
@@ -403,7 +412,7 @@ impl Output {
         fs: &Fs,
         plan: &Plan,
         rules: &CleaningRules,
-        known_to: i64,
+        replacements_end: i64,
     ) -> io::Result<Option<CleanedSegment>> {
         if !self.is_changed && self.sources.len() == 1 {
             return Ok(None);
@@ -417,7 +426,7 @@ impl Output {
         Ok(Some(CleanedSegment {
             sources: bases,
             size_bytes: self.segment.size_bytes,
-            known_to,
+            replacements_end,
             cuts: plan.cuts,
         }))
     }

@@ -63,6 +63,11 @@ impl Transactions {
         }
     }
 
+    /// Whether a batch was read whose commit marker is still to come.
+    pub(super) fn awaits_commit(&self) -> bool {
+        !self.others.is_empty()
+    }
+
     pub(super) fn end(&mut self, batch: &BatchHeader, marker: Marker) -> MarkerUse {
         self.begin_up_to(batch.last_offset().0);
         let id = batch.producer_id.0;

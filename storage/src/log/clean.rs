@@ -82,8 +82,9 @@ impl Log {
         Offset(self.cleaned_to)
     }
 
-    /// The records below this offset may have replaced earlier ones. Unlike `cleaned_to`, it includes a cleaning that is
-    /// unfinished, that a crash has kept out of the checkpoint, or that another log did before this one copied it.
+    /// The records and commit markers below this offset may have replaced earlier records. Unlike `cleaned_to`, it
+    /// includes a cleaning that is unfinished, that a crash has kept out of the checkpoint, or that another log did
+    /// before this one copied it.
     pub fn replacements_end(&self) -> Offset {
         Offset(self.cleaned_to.max(self.landmarks.get(Landmark::Compacted)).min(self.log_end_offset))
     }
@@ -198,6 +199,7 @@ impl Log {
         let last_kept_end = sources.last().map(|last| last.end).filter(|end| *end >= kept_end);
         let plan = Plan {
             last_kept_end,
+            markers_end: kept_end,
             epoch_starts: self
                 .leader_epochs()
                 .iter()
@@ -253,7 +255,12 @@ impl Log {
             // The sources are durable, so any later gap at their ends is caused by compaction.
             log.unflushed.forget_below(fs, &log.dir, log.recovery_point)?;
             let end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
-            log.landmarks.raise(fs, &log.dir, Landmark::Compacted, end_offset.max(cleaned.known_to))?;
+            log.landmarks.raise(
+                fs,
+                &log.dir,
+                Landmark::Compacted,
+                end_offset.max(cleaned.replacements_end),
+            )?;
             let from = cleaning_dir(&log.dir);
             let mut existing = Vec::new();
             for name in SUFFIXES.map(|suffix| file_name(base_offset, suffix)) {

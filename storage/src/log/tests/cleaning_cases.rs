@@ -13,6 +13,19 @@ fn keyed(key: &str, tag: u64) -> Bytes {
     builder.finish().to_bytes()
 }
 
+/// The first batch of a transaction of producer 5.
+fn transactional(key: &str) -> Batch {
+    let mut builder = BatchBuilder::new(BatchOptions {
+        transactional: true,
+        producer_id: ProducerId(5),
+        producer_epoch: 0,
+        base_sequence: 0,
+        ..BatchOptions::default()
+    });
+    builder.append(1, Some(key.as_bytes()), Some(b"of a transaction"), &[]);
+    builder.finish()
+}
+
 /// Cleans all finished segments, and returns the number of records without a key.
 pub(super) fn clean(log: &mut Log, fs: &Fs, config: &LogConfig) -> io::Result<u64> {
     log.flush(fs)?;
@@ -96,6 +109,30 @@ fn after_a_crash_a_log_knows_which_records_may_have_replaced_others() {
     });
 }
 
+/// A cut before the marker aborts the transaction, and the key would then have no value.
+#[test]
+fn the_replacements_include_the_marker_that_has_committed_them() {
+    for (is_marker_cleaned, cleaned_to, replacements_end) in [(false, 2, 4), (true, 3, 3)] {
+        on_disk(move |fs| {
+            let config = small_segments();
+            let mut log = open(fs, false, &config);
+            append(&mut log, fs, &keyed("k", 0), &config);
+            log.append_own(fs, transactional("k"), LeaderEpoch(0), 1, &config).expect("appended");
+            if !is_marker_cleaned {
+                log.roll(fs).expect("rolled");
+            }
+            let commit = end_transaction_batch(true, ProducerId(5), 0, 0, 1);
+            log.append_own(fs, commit, LeaderEpoch(0), 1, &config).expect("appended");
+            if is_marker_cleaned {
+                log.roll(fs).expect("rolled");
+            }
+            append(&mut log, fs, &keyed("other", 0), &config);
+            clean(&mut log, fs, &config).expect("cleaned");
+            assert_eq!((log.cleaned_to().0, log.replacements_end().0), (cleaned_to, replacements_end));
+        });
+    }
+}
+
 /// Compaction was enabled later, so the topic has records without a key, which nothing replaces.
 #[test]
 fn records_without_a_key_outlive_every_cleaning() {
@@ -172,19 +209,11 @@ fn an_open_transaction_replaces_no_value_if_segments_disappear_while_the_log_wai
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
-        let mut open_transaction = BatchBuilder::new(BatchOptions {
-            transactional: true,
-            producer_id: ProducerId(5),
-            producer_epoch: 0,
-            base_sequence: 0,
-            ..BatchOptions::default()
-        });
-        open_transaction.append(1, Some(b"k"), Some(b"uncommitted"), &[]);
         for key in ["expired", "k"] {
             append(&mut log, fs, &keyed(key, 0), &config);
             log.roll(fs).expect("rolled");
         }
-        log.append_own(fs, open_transaction.finish(), LeaderEpoch(0), 1, &config).expect("appended");
+        log.append_own(fs, transactional("k"), LeaderEpoch(0), 1, &config).expect("appended");
         log.roll(fs).expect("rolled");
         log.flush(fs).expect("flushed");
         log.set_high_watermark(log.log_end_offset());
