@@ -171,7 +171,11 @@ fn the_checksum_of_a_synced_transaction_index_survives_a_power_failure() {
             assert!(index(true).find_damage(fs, true).expect("read"), "seed {seed}");
         };
         for job in [Box::new(write) as Box<dyn FnOnce(&Fs) + Send>, Box::new(change_producer_id)] {
-            run_job(&world, &node, job).expect("it runs");
+            let disk = node.host().disk(Path::new("/d"));
+            world
+                .block_on(Duration::from_secs(60), async move { disk.run(job).await })
+                .expect("it ends")
+                .expect("it runs");
             node.crash(CrashKind::Power);
             node.restart();
         }
