@@ -143,7 +143,7 @@ async fn keep_cluster(context: &BackupContext<'_>) {
             if store.is_ok() && renewed_in < term.period && renewal::renew(context, term).await.is_ok() {
                 (renewed_in, memory) = (term.period, None);
             }
-            let keys = context.keys(term);
+            let keys = context.keys(term.lineage);
             let (newest, history) =
                 (BackupWriter::new(keys.cluster()), HistoryWriter::new(keys.cluster_history()));
             let (_, writers, dirs) =
@@ -211,7 +211,7 @@ async fn keep_offsets(context: &BackupContext<'_>) {
             terms.sort_by_key(|term| (term.partition <= last_written, term.partition));
         }
         for term in terms {
-            let (keys, shard) = (context.keys(term), term.partition);
+            let (keys, shard) = (context.keys(term.lineage), term.partition);
             let new = || Writers {
                 newest: BackupWriter::new(keys.offsets(shard)),
                 history: HistoryWriter::new(keys.share_history(shard)),
@@ -243,8 +243,12 @@ impl BackupContext<'_> {
         let lineage = lineage(image)?;
         let led =
             image.topics.partition(lineage, partition).filter(|p| p.leader == self.logs.config.node_id)?;
-        let period = self.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs();
-        Some(Term { lineage, partition, leader_epoch: led.leader_epoch, period })
+        Some(Term { lineage, partition, leader_epoch: led.leader_epoch, period: self.period() })
+    }
+
+    /// A number that changes after `MEMORY_MAX`.
+    fn period(&self) -> u64 {
+        self.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs()
     }
 
     /// Resets the age of a part of the backup. A round without work counts as a success.
@@ -278,8 +282,8 @@ impl BackupContext<'_> {
         Ok(true)
     }
 
-    fn keys(&self, term: Term) -> BackupKeys {
-        BackupKeys::new(self.layout, &term.lineage.to_string())
+    fn keys(&self, lineage: Uuid) -> BackupKeys {
+        BackupKeys::new(self.layout, &lineage.to_string())
     }
 
     fn backup<S>(&self, term: Term, state: S) -> Backup<S> {

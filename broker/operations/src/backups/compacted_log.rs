@@ -18,10 +18,10 @@ use protocol::InternalTopic;
 use protocol::bounds::CLOCK_ERROR_MS;
 use protocol::ids::Offset;
 use replica::partition::Partition;
-use tiered::backup::{BackupKeys, Coverage, Generation, GenerationWriter, Generations, Progress, delete_dir};
+use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, Progress, delete_dir};
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog, Validity};
 
-use super::{BackupContext, MEMORY_MAX};
+use super::BackupContext;
 use crate::tiering::{check_store, lineage, store_id, topic_entry};
 
 /// A broker that reaches the controllers confirms its metadata within this time.
@@ -117,12 +117,7 @@ impl LogCopy {
             if continues && (at + 1 == count || !overlaps) {
                 self.active.push(writer);
             } else {
-                round.recall_progress(&mut writer).await?;
-                self.replaced.push((
-                    writer.keys().clone(),
-                    round.used_until_ms(writer.keys(), writer.manifest(), writer.validity()),
-                ));
-                writer.finish(false).await?;
+                self.replaced.push(round.finish(writer, false).await?);
             }
         }
         Ok(log_size)
@@ -153,8 +148,7 @@ impl LogCopy {
 
 impl Round<'_> {
     fn period(&self) -> Period {
-        let number = self.context.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs();
-        Period { number, store_id: store_id(self.image).map(str::to_owned) }
+        Period { number: self.context.period(), store_id: store_id(self.image).map(str::to_owned) }
     }
 
     async fn open(&self, keys: PartitionKeys, leader_epoch: i32) -> Result<GenerationWriter, RemoteError> {
@@ -224,8 +218,7 @@ impl Round<'_> {
         known.into_iter().for_each(|coverage| writer.recall(coverage));
         if !self.partition.continues(writer.last_records()).await? {
             logging::warn!( %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
-            self.recall_progress(&mut writer).await?;
-            writer.finish(true).await?;
+            self.finish(writer, true).await?;
             self.measure_set_aside().await?;
         } else if writer.is_complete().await? {
             copy.active.push(writer);
@@ -236,12 +229,24 @@ impl Round<'_> {
         Ok(())
     }
 
+    /// Ends a generation, and returns its keys with its latest point.
+    async fn finish(
+        &self,
+        mut writer: GenerationWriter,
+        is_set_aside: bool,
+    ) -> Result<(PartitionKeys, i64), RemoteError> {
+        self.recall_progress(&mut writer).await?;
+        let keys = writer.keys().clone();
+        let until_ms = self.used_until_ms(&keys, writer.manifest(), writer.validity());
+        writer.finish(is_set_aside).await?;
+        Ok((keys, until_ms))
+    }
+
     /// Only the progress of the brokers shows until when a quiet log was complete, and they will replace it. A
     /// generation that ends must therefore store that time.
     async fn recall_progress(&self, writer: &mut GenerationWriter) -> Result<(), RemoteError> {
         let Some(lineage) = lineage(self.image) else { return Ok(()) };
-        let keys = BackupKeys::new(self.context.layout, &lineage.to_string());
-        let (all, _damaged) = Progress::read_all(self.context.bucket, &keys).await?;
+        let (all, _damaged) = Progress::read_all(self.context.bucket, &self.context.keys(lineage)).await?;
         let (topic_id, partition) = (self.partition.id.topic_id.to_string(), self.partition.id.partition);
         for coverage in all.iter().flat_map(|progress| progress.coverages_of(&topic_id, partition)) {
             // A clock that is ahead must not make this generation look newer than the next one.

@@ -10,7 +10,7 @@ use protocol::Uuid;
 use protocol::ids::{Offset, PartitionId};
 use replica::partition::{Partition, Role};
 use settings::tiering::LogBackup;
-use tiered::backup::{BackupKeys, Coverage, Progress, read_for_update};
+use tiered::backup::{Coverage, Progress, read_for_update};
 use tiered::{Document, RemoteError};
 
 use super::{BackupContext, COMPACTED, PAUSE_MIN, PROGRESS, Warning, cluster_state};
@@ -56,7 +56,7 @@ async fn save(
     interval: &mut Duration,
 ) -> Result<(), RemoteError> {
     let (logs, bucket) = (context.logs, context.bucket);
-    let key = BackupKeys::new(context.layout, &lineage.to_string()).progress(logs.config.node_id);
+    let key = context.keys(lineage).progress(logs.config.node_id);
     check_store(logs, &logs.metadata.applied()).await?;
     // The coverage of the logs that this broker led earlier counts until their new leaders have written theirs.
     let mut progress = match memory.take().filter(|(earlier, _)| *earlier == lineage) {

@@ -13,7 +13,7 @@ const TOPICS_MAX: usize = 16;
 
 /// Writes the objects again with the same content.
 pub(super) async fn renew(context: &BackupContext<'_>, term: Term) -> Result<(), RemoteError> {
-    let (bucket, keys) = (context.bucket, context.keys(term));
+    let (bucket, keys) = (context.bucket, context.keys(term.lineage));
     let history = keys.cluster_history();
     let newest = history.times(bucket).await?.last().map(|ms| history.key(*ms));
     for key in [context.layout.mark(), keys.cluster()].into_iter().chain(newest) {
@@ -41,7 +41,7 @@ pub(super) async fn restore_mark(
     let topics = bucket.list_dirs(&layout.topics_dir()).await?;
     let live =
         topics.iter().filter_map(|dir| dir.parse().ok()).filter(|id| image.topics.by_id(*id).is_some());
-    let mut dirs = vec![context.keys(term).dir];
+    let mut dirs = vec![context.keys(term.lineage).dir];
     dirs.extend(live.take(TOPICS_MAX).map(|id| layout.topic_dir(id)));
     for dir in dirs {
         if bucket.list(&dir).await?.iter().any(|object| object.key.ends_with("/manifest")) {

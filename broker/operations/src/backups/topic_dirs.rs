@@ -185,7 +185,7 @@ impl Round<'_> {
     async fn purge(&self, id: Uuid) -> Result<(), RemoteError> {
         let BackupContext { bucket, layout, .. } = self.context;
         let turn = self.purged.lock().await;
-        let key = self.context.keys(self.term).purged();
+        let key = self.context.keys(self.term.lineage).purged();
         let (purged, condition) = read_for_update::<PurgedTopics>(bucket, &key).await?;
         let mut purged = purged.unwrap_or_default();
         if purged.add(id.to_string()) {
@@ -217,7 +217,7 @@ impl Round<'_> {
     }
 
     async fn was_purged(&self, id: Uuid) -> Result<bool, RemoteError> {
-        let key = self.context.keys(self.term).purged();
+        let key = self.context.keys(self.term.lineage).purged();
         let (purged, _) = read_for_update::<PurgedTopics>(self.context.bucket, &key).await?;
         Ok(purged.is_some_and(|purged| purged.ids.contains(&id.to_string())))
     }

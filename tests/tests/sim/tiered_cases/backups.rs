@@ -8,17 +8,12 @@ use tests::sim::invariants::tiered_logs;
 use tiered::backup::Generation;
 use tiered::restore::{PointQuery, find_point};
 
-use super::case::{Case, HOUR, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate};
+use super::case::{BACKED_UP, Case, HOUR, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate};
 
 const SETTINGS: &[(&str, &str)] = &[("weir.remote.backup.interval.ms", "1000")];
-const CONFIGS: &[(&str, &str)] = &[
-    ("remote.storage.enable", "false"),
-    ("cleanup.policy", "compact"),
-    ("weir.remote.backup.enable", "true"),
-];
 /// At this level, a generation has only objects of its own, so its manifest shows where it ends.
 const WITHOUT_BUNDLES: i16 = 3;
-const COMPACTED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..ONE_BROKER };
+const COMPACTED: Setup = Setup { settings: SETTINGS, configs: BACKED_UP, ..ONE_BROKER };
 
 impl Case {
     /// Writes records with the same key, and waits for a second.
@@ -118,7 +113,7 @@ fn a_generation_with_mostly_obsolete_records_is_replaced_without_losing_a_point(
 
 #[test]
 fn a_new_leader_continues_a_generation_unless_an_object_is_missing() {
-    simulate(Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS }, async |case: Case| {
+    simulate(Setup { settings: SETTINGS, configs: BACKED_UP, ..TWO_REPLICAS }, async |case: Case| {
         case.lower_weir_version(WITHOUT_BUNDLES).await;
         case.update(3).await;
         case.sleep(2).await;
@@ -155,22 +150,25 @@ fn bundles_keep_the_points_before_and_after_compaction_has_overtaken_the_backup(
 #[test]
 fn the_points_of_a_quiet_log_survive_an_outage_in_which_its_leader_changes() {
     for leaders in [[12, 11, 11], [12, 12, 11]] {
-        simulate(Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS }, async move |case: Case| {
-            case.update(5).await;
-            case.sleep(10).await;
-            let quiet_ms = case.now_ms();
-            case.sleep(5).await;
-            assert!(case.has_point(quiet_ms).await);
-            case.cluster.store.set_outage(Some(Outage::Rejecting));
-            case.place(&[leaders[0]]).await;
-            case.place(&[leaders[1]]).await;
-            case.update(25).await;
-            case.sleep(10).await;
-            case.cluster.store.end_outages();
-            assert_eq!(case.generation_ends().await, [5, 30]);
-            case.place(&[leaders[2]]).await;
-            case.sleep(5).await;
-            assert!(case.has_point(quiet_ms).await, "{leaders:?}");
-        });
+        simulate(
+            Setup { settings: SETTINGS, configs: BACKED_UP, ..TWO_REPLICAS },
+            async move |case: Case| {
+                case.update(5).await;
+                case.sleep(10).await;
+                let quiet_ms = case.now_ms();
+                case.sleep(5).await;
+                assert!(case.has_point(quiet_ms).await);
+                case.cluster.store.set_outage(Some(Outage::Rejecting));
+                case.place(&[leaders[0]]).await;
+                case.place(&[leaders[1]]).await;
+                case.update(25).await;
+                case.sleep(10).await;
+                case.cluster.store.end_outages();
+                assert_eq!(case.generation_ends().await, [5, 30]);
+                case.place(&[leaders[2]]).await;
+                case.sleep(5).await;
+                assert!(case.has_point(quiet_ms).await, "{leaders:?}");
+            },
+        );
     }
 }

@@ -17,17 +17,14 @@ use tiered::restore::{
     Found, Obstacle, Plan, PointQuery, Selection, cluster_sources, find_point, group_offsets,
 };
 
-use super::case::{Case, HOUR, Log, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate, simulate_seed};
+use super::case::{
+    BACKED_UP, Case, HOUR, Log, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate, simulate_seed,
+};
 
 const DELAY: &str = "weir.remote.copy.max.delay.ms";
 const SETTINGS: &[(&str, &str)] = &[(DELAY, "2000"), ("weir.remote.backup.interval.ms", "1000")];
 const LARGE_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "100000000");
 const CONFIGS: &[(&str, &str)] = &[LARGE_SEGMENTS, ("unclean.leader.election.enable", "true")];
-const COMPACTED: &[(&str, &str)] = &[
-    ("remote.storage.enable", "false"),
-    ("cleanup.policy", "compact"),
-    ("weir.remote.backup.enable", "true"),
-];
 const BUNDLED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..ONE_BROKER };
 const REPLICATED: Setup = Setup { settings: SETTINGS, configs: CONFIGS, ..TWO_REPLICAS };
 
@@ -365,7 +362,7 @@ fn a_failing_store_loses_no_record_and_collects_no_copies() {
 
 #[test]
 fn the_backup_of_a_compacted_log_continues_in_bundles_and_leaves_them_when_it_is_turned_off() {
-    simulate(Setup { configs: COMPACTED, ..REPLICATED }, async |case: Case| {
+    simulate(Setup { configs: BACKED_UP, ..REPLICATED }, async |case: Case| {
         case.sleep(4).await;
         for leader in [12, 11] {
             case.update(15).await;
@@ -387,7 +384,7 @@ fn the_backup_of_a_compacted_log_continues_in_bundles_and_leaves_them_when_it_is
 /// Returns the number of records that a restore finds, of two that were written before a failed write of the manifest
 /// and three after it. The write takes effect at the end, and has a fence because the copy delay was off.
 fn restored_after_a_late_manifest(configs: &'static [(&'static str, &'static str)]) -> usize {
-    let is_compacted = configs == COMPACTED;
+    let is_compacted = configs == BACKED_UP;
     simulate_seed(1, Broken::default(), Setup { configs, ..BUNDLED }, async move |case: Case| {
         let (cluster, host) = (&case.cluster, &case.endpoints.host);
         // With the newest version, compacted logs use bundles also without a copy delay.
@@ -418,5 +415,5 @@ fn a_late_manifest_hides_no_newer_records_of_a_tiered_log() {
 
 #[test]
 fn a_late_manifest_hides_no_newer_records_of_a_compacted_log() {
-    assert_eq!(restored_after_a_late_manifest(COMPACTED), 5);
+    assert_eq!(restored_after_a_late_manifest(BACKED_UP), 5);
 }

@@ -27,6 +27,12 @@ use wire::client::Node;
 pub(super) const TOPIC: &str = "t";
 pub(super) const RECORD_BYTES: usize = 80;
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
+/// The settings of a compacted topic with a backup.
+pub(super) const BACKED_UP: &[(&str, &str)] = &[
+    ("remote.storage.enable", "false"),
+    ("cleanup.policy", "compact"),
+    ("weir.remote.backup.enable", "true"),
+];
 const OF_BROKERS: i8 = 4;
 const SETTINGS: &[(&str, &str)] = &[
     ENABLED,
