@@ -296,8 +296,11 @@ pub(super) fn load_active(
         true
     })?;
     if !is_valid || end != length || place.durable_end > base_offset && next != place.durable_end {
-        // The producer snapshot and the aborted transactions stay valid if only batches are damaged.
-        let from = if is_valid { place.durable_end.max(base_offset) } else { base_offset };
+        if !is_valid {
+            segment.offset_index.clear(fs)?;
+        }
+        // The producer snapshot and the aborted transactions must stay, because no flush is due after this start.
+        let from = place.durable_end.max(base_offset);
         return recover_segment(fs, segment, (from, place), &mut Epochs::of(epochs), config);
     }
     segment.end_offset = next;

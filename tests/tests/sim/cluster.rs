@@ -83,6 +83,12 @@ fn the_model_knows_what_a_crashed_process_has_left_unflushed() {
     assert_eq!(seeds::outcome(run, 1_799_504_291, Broken::default()).broken, [""; 0]);
 }
 
+/// With this seed, a start rebuilds an offset index, and the transaction index is damaged after the next crash.
+#[test]
+fn a_rebuilt_offset_index_leaves_the_aborted_transactions_protected() {
+    assert_eq!(seeds::outcome(run, 1_799_520_018, Broken::default()).broken, [""; 0]);
+}
+
 /// Asserts that some seed detects the injected bug through the expected invariant.
 #[track_caller]
 fn find(pinned_seed: u64, broken: Broken, promise: &str) {

@@ -88,6 +88,29 @@ fn an_open_log_never_uses_a_damaged_transaction_index() {
     });
 }
 
+/// No flush is due after such a start, so the rebuild must not replace flushed entries with unflushed ones.
+#[test]
+fn a_start_that_rebuilds_another_index_keeps_the_checksum_of_the_aborted_transactions() {
+    for suffix in ["index", "timeindex"] {
+        on_disk(move |fs| {
+            let mut log = write_transactions(fs);
+            log.close(fs).expect("closed");
+            let path = log.segments[0].txn_index.path();
+            fs.atomic_write(&path.with_extension(suffix), &[0xff; 25]).expect("written");
+            let open = |clean| {
+                let files = LogFiles { recovery_point: 8, ..files_of("a-0", clean) };
+                Log::open(fs, &files, &LogConfig::default(), 0).expect("it opens")
+            };
+            assert_eq!(aborted(fs, &open(true)), [(9, 2, 3), (9, 6, 7)]);
+            let mut entries = fs.read_to_end(&path).expect("read");
+            let end_of_first_producer_id = 9;
+            entries[end_of_first_producer_id] ^= 1;
+            fs.atomic_write(&path, &entries).expect("written");
+            assert_eq!(aborted(fs, &open(false)), [(9, 2, 3), (9, 6, 7)], "{suffix}");
+        });
+    }
+}
+
 #[test]
 fn a_transaction_index_that_a_truncation_has_emptied_is_not_damaged() {
     on_disk(|fs| {
