@@ -318,5 +318,5 @@ fn the_simulation_finds_losses_without_checksums_and_inventories() {
     let finds_loss = |seed| {
         simulate(seed, Variant::LacksEvidence).is_err_and(|fault| fault.starts_with("lost or changed"))
     };
-    seeds::search(0, 40, finds_loss);
+    seeds::search(1, 40, finds_loss);
 }
