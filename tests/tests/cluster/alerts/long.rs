@@ -1,5 +1,6 @@
 //! The other bad days, and the good ones. Those with a file system of their own need root.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -353,14 +354,16 @@ fn a_controller_without_a_broker_reports_its_full_and_its_hung_disk() {
     assert!(shell(r#"fsfreeze -u "$1""#, &disk.0));
     prometheus.ends(&["LogDirectoryStalled"]);
     shell(r#"head -c 100M /dev/zero > "$1/core" 2> /dev/null"#, &disk.0);
-    let mut names = 0..;
+    // The metadata log allocates a few megabytes in advance. If it can compress the records, it finds that room again
+    // after each failure.
+    let random_name = || -> String {
+        let keys = RandomState::new();
+        (0..30_000).map(|index| char::from(b'a' + (keys.hash_one(index) % 26) as u8)).collect()
+    };
     LONG_WAIT.until("the disk is full", || {
-        // The metadata log allocates a few megabytes in advance, and finds such room again after its first failure. Each
-        // quota is a record with both names.
-        let quotas =
-            "producer_byte_rate=1000 consumer_byte_rate=1000 request_percentage=1 controller_mutation_rate=1";
-        for number in names.by_ref().take(5) {
-            cli.run(&format!("quota set --user {number:030000} --client-id {number:030000} {quotas}")).out();
+        for _ in 0..5 {
+            let (user, client) = (random_name(), random_name());
+            cli.run(&format!("quota set --user {user} --client-id {client} producer_byte_rate=1000")).out();
         }
         prometheus.names().contains(&"DiskFull".to_owned())
     });
