@@ -52,6 +52,11 @@ impl Mirrors {
                 topic.waiting.extend(self.wait_of(partition).map(|why| (partition.id.partition, why)));
             }
             topic.ends.insert(partition.id.partition, partition.offsets().high_watermark.0);
+            if pair.phase != Phase::Standby {
+                topic.starts.insert(partition.id.partition, partition.offsets().log_start.0);
+            } else if mirror.syncs_configs {
+                topic.starts.insert(partition.id.partition, replicated_start(image, partition));
+            }
         }
         Ok(())
     }
@@ -85,6 +90,12 @@ impl Mirrors {
         };
         Some(why.to_owned())
     }
+}
+
+/// The log start offset that each in-sync replica would have as the next leader.
+fn replicated_start(image: &Image, partition: &Partition) -> i64 {
+    let registered = image.topics.partition(partition.id.topic_id, partition.id.partition);
+    partition.low_watermark(|id| registered.is_some_and(|it| it.isr.contains(&id))).0.max(0)
 }
 
 /// Stops the copies that this broker leads for a fail-over. With `aborts`, it also aborts their open transactions.

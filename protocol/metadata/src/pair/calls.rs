@@ -159,6 +159,9 @@ pub struct TopicEnds {
     pub is_paired: bool,
     pub is_copy: bool,
     pub ends: BTreeMap<i32, i64>,
+    /// The log start offsets. A standby with its own retention reports none, and neither does a broker of 0.3.
+    #[serde(default)]
+    pub starts: BTreeMap<i32, i64>,
     /// In a standby: the partitions that are not known to follow the primary, with the reason.
     pub waiting: BTreeMap<i32, String>,
 }

@@ -40,10 +40,8 @@ impl Progress {
             for (id, topic) in report.ends {
                 let known = all.topics.entry(id).or_insert_with(|| topic.clone());
                 known.waiting.extend(topic.waiting);
-                for (index, end) in topic.ends {
-                    // A replaced leader may report the partition too.
-                    known.ends.entry(index).and_modify(|other| *other = end.max(*other)).or_insert(end);
-                }
+                keep_highest(&mut known.ends, topic.ends);
+                keep_highest(&mut known.starts, topic.starts);
             }
         }
         Ok(all)
@@ -95,7 +93,8 @@ impl Progress {
         self.unfinished().or_else(|| self.topic_difference(primary, is_enough))
     }
 
-    /// The first partition of the primary that this standby does not copy, or whose two ends `is_enough` rejects.
+    /// The first partition of the primary that this standby does not copy, whose two ends `is_enough` rejects, or whose
+    /// copy still has deleted records.
     pub(super) fn topic_difference(
         &self,
         primary: &Progress,
@@ -136,12 +135,23 @@ impl Progress {
     }
 }
 
+/// A replaced leader may report a partition too.
+fn keep_highest(known: &mut BTreeMap<i32, i64>, reported: BTreeMap<i32, i64>) {
+    for (index, offset) in reported {
+        known.entry(index).and_modify(|other| *other = offset.max(*other)).or_insert(offset);
+    }
+}
+
 fn difference(copy: &TopicEnds, source: &TopicEnds, is_enough: fn(&i64, &i64) -> bool) -> Option<String> {
     source.ends.iter().find_map(|(index, end)| {
         let why = match (copy.ends.get(index), copy.waiting.get(index)) {
             (None, _) => "it is not copied".to_owned(),
             (_, Some(why)) => why.clone(),
-            (Some(own), _) if is_enough(own, end) => return None,
+            (Some(own), _) if is_enough(own, end) => {
+                let starts = copy.starts.get(index).zip(source.starts.get(index));
+                let (own, start) = starts.filter(|(own, start)| own < start)?;
+                format!("it starts at offset {own}, and in the primary at {start}")
+            }
             (Some(own), _) => format!("it ends at offset {own}, and in the primary at {end}"),
         };
         Some(format!("{}-{index}: {why}", source.name))
@@ -171,6 +181,20 @@ mod tests {
         let mut waiting = report("a", &[(0, 5), (1, 7)]);
         waiting.ends.get_mut("a").unwrap().waiting.insert(1, "denied".into());
         assert_eq!(found(waiting).unwrap(), "t-1: denied");
+    }
+
+    #[test]
+    fn a_standby_is_equal_only_without_the_records_that_the_primary_has_deleted() {
+        let with_start = |start: Option<i64>| {
+            let mut reports = vec![report("a", &[(0, 5)]), report("a", &[(1, 7)])];
+            reports[1].ends.get_mut("a").unwrap().starts.extend(start.map(|start| (1, start)));
+            Progress::of(&Pair::default(), reports).unwrap()
+        };
+        let found = |standby, primary| with_start(standby).difference(&with_start(primary), i64::eq);
+        assert_eq!(found(Some(2), Some(4)).unwrap(), "t-1: it starts at offset 2, and in the primary at 4");
+        for (standby, primary) in [(Some(4), Some(4)), (Some(6), Some(4)), (None, Some(4)), (Some(2), None)] {
+            assert_eq!(found(standby, primary), None, "{standby:?} and {primary:?}");
+        }
     }
 
     #[test]
