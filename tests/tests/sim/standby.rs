@@ -89,12 +89,6 @@ fn a_switchover_does_not_wait_for_the_next_refresh_of_a_recreated_topic() {
     assert_eq!(seeds::outcome(disaster_with_life, 21023, Broken::default()).broken, [""; 0]);
 }
 
-/// With this seed, the primary deletes records just before it stops accepting writes.
-#[test]
-fn a_switchover_does_not_bring_back_deleted_records() {
-    assert_eq!(seeds::outcome(switchovers, 1_799_546_990_043, Broken::default()).broken, [""; 0]);
-}
-
 /// With this seed, the former primary has replaced a record with one of a transaction that the fail-over aborts.
 #[test]
 fn a_rejoin_brings_back_a_record_that_an_aborted_transaction_has_replaced() {

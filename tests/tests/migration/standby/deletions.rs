@@ -61,6 +61,19 @@ fn a_deleted_topic_stays_deleted_after_a_switchover_until_it_is_recovered() {
     east.cli.await_rows("topic offsets t", &["offsets"], &json!([[5], [5]]));
 }
 
+/// The standby learns of a deletion when its waiting fetch ends, which can be later than the switchover.
+#[test]
+fn records_that_were_deleted_just_before_a_switchover_stay_deleted() {
+    let sites = mirrored("--standby", &[]);
+    for before in 1..=4 {
+        let (primary, standby) = (&sites[(before + 1) % 2], &sites[before % 2]);
+        standby.await_ready();
+        primary.run(&format!("topic delete-records t --before {before}"));
+        standby.run("mirror switchover dr --execute");
+        assert_eq!(standby.cli.rows("topic offsets t", &["offsets"]), json!([[5 - before], [5 - before]]));
+    }
+}
+
 #[test]
 fn the_grace_period_ends_by_time_or_by_a_command() {
     let [east, west] = mirrored("--standby", &[]);
