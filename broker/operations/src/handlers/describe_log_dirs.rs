@@ -4,6 +4,7 @@ mod growth;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use metadata::deletions::KeptTopic;
 use metadata::pair::objects::to_json;
@@ -35,7 +36,13 @@ pub async fn handle(
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return Reply::Now(DescribeLogDirsResponse { error_code, ..Default::default() });
     }
-    let mut response = DescribeLogDirsResponse::default();
+    let mut response = DescribeLogDirsResponse { lists_strays: request.include_strays, ..Default::default() };
+    if request.include_strays {
+        // This comes first, so that the response has all stray logs of these topics.
+        let mut kept = kept_topics(&broker).await;
+        kept.iter_mut().filter(|_| !request.include_kept_configs).for_each(|it| it.configs.clear());
+        response.kept_topics = to_json(&kept).into();
+    }
     for contents in snapshot(&broker) {
         let dir = contents.dir;
         let mut result = describe(&broker, &request, contents).await;
@@ -47,12 +54,6 @@ pub async fn handle(
         }
         response.results.push(result);
     }
-    response.lists_strays = request.include_strays;
-    if request.include_strays {
-        let mut kept = KeptTopic::all(&broker.metadata.applied());
-        kept.iter_mut().filter(|_| !request.include_kept_configs).for_each(|it| it.configs.clear());
-        response.kept_topics = to_json(&kept).into();
-    }
     let unusable = broker.log_dirs.unusable().iter().map(|path| DescribeLogDirsResult {
         log_dir: Str::from(absolute(path).to_string_lossy().into_owned()),
         error_code: ErrorCode::KafkaStorageError.code(),
@@ -61,6 +62,14 @@ pub async fn handle(
     response.results.extend(unusable);
     response.mirrors = broker.mirrors.source_statuses(broker.host.clock().now());
     Reply::Now(response)
+}
+
+/// The deleted topics whose logs this broker has set aside. Clients see a deletion before that, so it waits.
+async fn kept_topics(broker: &BrokerServer) -> Vec<KeptTopic> {
+    const WAIT_MAX: Duration = Duration::from_secs(5);
+    let (clock, published_end) = (broker.host.clock(), broker.metadata.current().end_offset);
+    broker.metadata.wait_for(clock, clock.now() + WAIT_MAX, |image| image.end_offset >= published_end).await;
+    KeptTopic::all(&broker.metadata.applied())
 }
 
 /// The replicas of one log dir.

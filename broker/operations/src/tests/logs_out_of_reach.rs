@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use ::metadata::deletions::KeptTopic;
 use ::metadata::{Changes, Record};
 use host::Fs;
-use host::sim::CrashKind;
-use protocol::messages::{DescribeLogDirsRequest, PartitionChangeRecord, RemoveTopicRecord};
+use host::sim::{CrashKind, DiskFaults};
+use protocol::messages::{ConfigRecord, DescribeLogDirsRequest, PartitionChangeRecord, RemoveTopicRecord};
 use storage::{LogDir, MoveMark};
 
 use super::*;
@@ -203,6 +204,49 @@ fn an_old_copy_with_the_mark_of_a_move_does_not_replace_a_longer_log() {
         rig.live_again(put_back).await;
         assert_eq!(records(&rig.fetch(&fetch_request(topic, 0)).await).len(), 2);
         assert_eq!(rig.stray_ends("/other").await, [1]);
+    });
+}
+
+/// The records with which a standby keeps a topic that its primary has deleted.
+fn keeping(rig: &Rig, topic_id: Uuid) -> Vec<Record> {
+    let (image, resource) = (rig.broker.metadata.applied(), KeptTopic::resource(topic_id));
+    let record = |(name, value)| {
+        Record::from(ConfigRecord {
+            resource_type: resource.kind.0,
+            resource_name: resource.name.clone(),
+            name,
+            value: Some(value),
+            ..Default::default()
+        })
+    };
+    let values = KeptTopic::values_of(&image, image.topics.by_id(topic_id).unwrap(), 0);
+    let removal = Record::from(RemoveTopicRecord { topic_id, ..Default::default() });
+    values.into_iter().map(record).chain([removal]).collect()
+}
+
+#[test]
+fn a_kept_topic_is_listed_with_all_its_logs_as_soon_as_clients_see_its_deletion() {
+    const PARTITIONS: i32 = 8;
+    with_broker(&[], async |rig: Rig| {
+        let topic_id = rig.controller.create_topic("t", PARTITIONS, &[1], &[]);
+        rig.until(|rig| rig.broker.metadata.applied().topics.by_id(topic_id).is_some()).await;
+        for partition in 0..PARTITIONS {
+            rig.put("t", partition).await;
+        }
+        let stall = Duration::from_millis(50);
+        rig.node.set_disk_faults(DiskFaults {
+            stalls_per_million: 1_000_000,
+            stall,
+            ..DiskFaults::default()
+        });
+        rig.controller.append(keeping(&rig, topic_id));
+        rig.until(|rig| rig.broker.metadata.current().topics.by_id(topic_id).is_none()).await;
+        assert!(rig.broker.metadata.applied().topics.by_id(topic_id).is_some(), "the disk is too fast");
+
+        let response =
+            rig.call(5, &DescribeLogDirsRequest { include_strays: true, ..Default::default() }).await;
+        assert!(String::from_utf8_lossy(&response.kept_topics).contains(&topic_id.to_string()));
+        assert_eq!(response.strays.len(), PARTITIONS as usize);
     });
 }
 

@@ -1,6 +1,6 @@
 //! `weir storage stray`: lists, adopts and discards the logs that brokers have set aside.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
 use admin::cluster_state;
@@ -57,6 +57,8 @@ struct Found {
     topic_ids: BTreeMap<Str, Uuid>,
     /// The deleted topics whose grace period has not ended, by id.
     kept: BTreeMap<String, KeptTopic>,
+    /// For each broker that has responded, the ids of the kept topics whose logs it has set aside.
+    kept_by_broker: BTreeMap<i32, BTreeSet<String>>,
 }
 
 pub(super) async fn run(client: &Client, args: StrayArgs) -> Result<Output, String> {
@@ -137,6 +139,7 @@ impl Found {
             self.gaps.push(format!("cannot read the log dir {} of broker {broker}", dir.log_dir));
         }
         let kept: Vec<KeptTopic> = serde_json::from_slice(&response.kept_topics).unwrap_or_default();
+        self.kept_by_broker.insert(broker, kept.iter().map(|it| it.id.clone()).collect());
         self.kept.extend(kept.into_iter().map(|it| (it.id.clone(), it)));
         for log in response.strays {
             if !log.failure.is_empty() {

@@ -36,11 +36,17 @@ pub(crate) struct Recovery {
 impl Recovery {
     /// The last deleted topic of this name that has logs. None if the cluster keeps no such topic, or does not say so.
     pub(crate) async fn find(client: &Client, name: &str) -> Option<Recovery> {
-        let found = Found::read(client, None, true).await.ok()?;
+        Recovery::choose(Found::read(client, None, true).await.ok()?, name)
+    }
+
+    fn choose(mut found: Found, name: &str) -> Option<Recovery> {
         let has_logs = |id: &str| found.strays.iter().any(|it| it.log.topic_id.to_string() == id);
         let kept = found.kept.values().filter(|it| it.name == name);
         let topic =
             kept.max_by_key(|it| (has_logs(&it.id) || !found.gaps.is_empty(), it.deleted_ms))?.clone();
+        for (broker, _) in found.kept_by_broker.iter().filter(|(_, ids)| !ids.contains(&topic.id)) {
+            found.gaps.push(format!("broker {broker} has not set its log aside yet, so try again"));
+        }
         Some(Recovery { topic, found })
     }
 
@@ -220,4 +226,35 @@ async fn give_up(
     let what = format!("the grace period of the deleted topic {name} was not ended");
     let results = client.call(&request).await?.responses;
     results.iter().try_for_each(|it| check_code(&what, it.error_code, it.error_message.as_ref()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gaps_with(kept_by_broker: [&[&str]; 2]) -> Vec<String> {
+        let topic = KeptTopic {
+            id: "new".to_owned(),
+            name: "t".to_owned(),
+            deleted_ms: 0,
+            partitions: 2,
+            replicas: 1,
+            configs: BTreeMap::new(),
+        };
+        let ids = kept_by_broker.map(|ids| ids.iter().map(ToString::to_string).collect());
+        let found = Found {
+            kept: BTreeMap::from([(topic.id.clone(), topic)]),
+            kept_by_broker: (1..).zip(ids).collect(),
+            ..Found::default()
+        };
+        Recovery::choose(found, "t").unwrap().found.gaps
+    }
+
+    #[test]
+    fn a_recovery_needs_the_broker_that_has_not_applied_the_deletion() {
+        assert_eq!(gaps_with([&["new"], &["new"]]), [""; 0]);
+        let gaps = ["broker 2 has not set its log aside yet, so try again"];
+        assert_eq!(gaps_with([&["new"], &[]]), gaps);
+        assert_eq!(gaps_with([&["new"], &["older"]]), gaps);
+    }
 }
