@@ -16,8 +16,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const LEADER: i32 = 11;
 
 fn start() -> Cluster {
-    let layout = Layout { controllers: 3, brokers: 3, has_default_times: true, ..Layout::default() };
-    let cluster = Cluster::start(1, layout, Broken::default());
+    start_with(1, Layout::default())
+}
+
+fn start_with(seed: u64, layout: Layout) -> Cluster {
+    let layout = Layout { controllers: 3, brokers: 3, has_default_times: true, ..layout };
+    let cluster = Cluster::start(seed, layout, Broken::default());
     cluster.world.run_for(5 * SECOND);
     let node = Client::new(cluster.world.host(), cluster.addresses()).any();
     let create = async move { requests::create_topic(&node, "t", &[&[LEADER, 12, 13]], &[]).await };
@@ -53,6 +57,32 @@ fn an_unreachable_controller_is_replaced_before_it_fences_a_broker() {
             assert_eq!(in_sync::unready(&cluster), [""; 0], "{firewall:?}");
         }
         assert_ne!(cluster.active_controller(), first);
+    }
+}
+
+/// The other controllers keep sending the brokers back to the active one, but need their heartbeats to replace it.
+#[test]
+fn a_controller_that_refuses_connections_faces_an_election_before_it_fences_a_broker() {
+    let layout = Layout { is_combined: true, changes_voters: true, ..Layout::default() };
+    for seed in 1..=50 {
+        let cluster = start_with(seed, layout);
+        // Brokers try the controllers in turn, and the bootstrap address of this one follows its id.
+        while cluster.active_controller() != 13 {
+            let active = cluster.active_controller();
+            cluster.crash(active, CrashKind::Process);
+            cluster.world.run_for(3 * SECOND);
+            cluster.restart(active);
+            cluster.world.run_for(6 * SECOND);
+        }
+        let terms = || cluster.active_log.lock().unwrap().len();
+        let before = terms();
+        block_port(&cluster, 13, 9093, Firewall::Reject);
+        // After a split vote it can win again, but then all sessions begin anew.
+        while terms() == before {
+            cluster.world.run_for(SECOND / 10);
+            let image = cluster.committed().unwrap().image;
+            assert!(image.cluster.brokers().all(|broker| !broker.fenced), "seed {seed}");
+        }
     }
 }
 

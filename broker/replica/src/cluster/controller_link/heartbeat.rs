@@ -253,52 +253,60 @@ async fn send(
     }
 }
 
-/// Returns the controller that responds, and its response. A slow controller's connection stays open, because closing
-/// it would suggest that this broker has stopped.
+/// Returns the controller that responds, and its response. A heartbeat that fails or is late goes to all controllers,
+/// which need it to replace an unreachable one. A slow controller's connection stays open, because closing it would
+/// suggest that this broker has stopped.
 async fn call_active(
     link: &ControllerLink,
     request: &BrokerHeartbeatRequest,
     wait_limit: Duration,
 ) -> (i32, Result<BrokerHeartbeatResponse, CallError>) {
-    let id = link.active();
+    let (id, clock) = (link.active(), link.host.clock());
     let lines = link.lines(id);
     // Boxed, like the calls below, to keep the callers' futures small.
     let mut call = Box::pin(lines.heartbeat.call(request));
+    let search = |ids: Vec<i32>| Box::pin(find_active(link, ids, request));
     // Cancellation is safe: a missed heartbeat is harmless.
-    if let Ok(result) = link.host.clock().timeout(wait_limit, &mut call).await {
-        return (id, result);
-    }
-    tokio::select! {
-        biased;
-        result = call => (id, result),
-        (other, response) = Box::pin(call_others(link, id, request)) => (other, Ok(response)),
+    match clock.timeout(wait_limit, &mut call).await {
+        Ok(result) if is_from_active(&result) => (id, result),
+        Ok(failure) => {
+            let all = [link.others(id), vec![id]].concat();
+            clock.timeout(wait_limit, search(all)).await.unwrap_or((id, failure))
+        }
+        Err(_) => tokio::select! {
+            biased;
+            result = call => (id, result),
+            found = search(link.others(id)) => found,
+        },
     }
 }
 
-/// Tries the other controllers until one of them is active. The calls are concurrent, so that a second hung controller
+fn is_from_active(result: &Result<BrokerHeartbeatResponse, CallError>) -> bool {
+    result.as_ref().is_ok_and(|response| response.error_code != ErrorCode::NotController.code())
+}
+
+/// Tries these controllers until one of them is active. The calls are concurrent, so that a second hung controller
 /// does not block the search, and a distant one gets all the time that it needs.
-async fn call_others(
+async fn find_active(
     link: &ControllerLink,
-    id: i32,
+    ids: Vec<i32>,
     request: &BrokerHeartbeatRequest,
-) -> (i32, BrokerHeartbeatResponse) {
-    let until_active = |other: i32| async move {
+) -> (i32, Result<BrokerHeartbeatResponse, CallError>) {
+    let until_active = |id: i32| async move {
         let mut request = request.clone();
         loop {
             request.controller_silence_ms = link.time_without_response().as_millis() as i64;
-            if let Ok(response) = link.lines(other).heartbeat.call(&request).await
-                && response.error_code != ErrorCode::NotController.code()
-            {
-                return (other, response);
+            let result = link.lines(id).heartbeat.call(&request).await;
+            if is_from_active(&result) {
+                return (id, result);
             }
             link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
         }
     };
-    let calls: Vec<_> = link.others(id).into_iter().map(|other| Box::pin(until_active(other))).collect();
-    if calls.is_empty() {
+    if ids.is_empty() {
         return std::future::pending().await;
     }
-    select_all(calls).await.0
+    select_all(ids.into_iter().map(|id| Box::pin(until_active(id)))).await.0
 }
 
 /// Requests a controlled shutdown until the controller approves it. Returns false on a time-out or if no controller is
