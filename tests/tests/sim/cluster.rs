@@ -119,7 +119,7 @@ fn sim_finds_logs_that_differ_where_a_follower_does_not_truncate() {
 #[test]
 fn sim_finds_brokers_that_ignore_leader_epochs() {
     let broker = broker::Broken { ignores_epochs: true, ..Default::default() };
-    find(0, Broken { broker, ..Default::default() }, "a reader got the high watermark");
+    find(47, Broken { broker, ..Default::default() }, "a reader got the high watermark");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn sim_finds_reads_of_uncommitted_records() {
 #[test]
 fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
     let controller = controller::decide::Broken { trusts_unclean: true, ..Default::default() };
-    find(9, Broken { controller, ..Default::default() }, LOST);
+    find(6, Broken { controller, ..Default::default() }, LOST);
 }
 
 #[test]
@@ -147,14 +147,14 @@ fn sim_finds_groups_that_respond_before_their_records_are_durable() {
 #[test]
 fn sim_finds_offsets_that_regress_if_responses_precede_the_commit() {
     let broker = broker::Broken { responds_to_groups_early: true, ..Default::default() };
-    find(2, Broken { broker, ..Default::default() }, "was acknowledged, and");
+    find(3, Broken { broker, ..Default::default() }, "was acknowledged, and");
 }
 
 #[test]
 fn sim_finds_records_and_offsets_that_are_deleted_because_a_clock_jumped() {
     let broker = broker::Broken { believes_clock: true, ..Default::default() };
     find(5, Broken { broker, ..Default::default() }, LOST);
-    find(9, Broken { broker, ..Default::default() }, "the group committed");
+    find(16, Broken { broker, ..Default::default() }, "the group committed");
 }
 
 #[test]
