@@ -20,6 +20,8 @@ use crate::raft::types::{Metrics, Vote};
 const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 /// A broker that is still registering waits for the time-out of each controller in turn.
 const INACTIVE_REPORT_AGE_MAX: Duration = Duration::from_secs(20);
+/// The election must still begin before the first session ends.
+const CANDIDATE_DELAY_MS_MAX: u64 = 1000;
 
 /// The brokers that reach this voter, but not its leader.
 #[derive(Debug, Default)]
@@ -53,11 +55,13 @@ pub(crate) fn report(node: &Node, broker: i32, silence_ms: i64) {
 
 /// Starts an election if most brokers are stranded. Call it regularly.
 pub(crate) async fn consider(node: &Node, metrics: &Metrics) {
-    let Some(brokers) = stranded_majority(node, metrics) else { return };
-    // Other voters get the same reports, and simultaneous candidates would split the votes.
-    if node.host.entropy().below(2) == 0 {
+    if stranded_majority(node, metrics).is_none() {
         return;
     }
+    // Other voters get the same reports, and simultaneous candidates would split the votes.
+    node.host.clock().sleep(Duration::from_millis(node.host.entropy().below(CANDIDATE_DELAY_MS_MAX))).await;
+    let metrics = node.metrics();
+    let Some(brokers) = stranded_majority(node, &metrics) else { return };
     tracing::warn!(
         ?brokers,
         controller = metrics.current_leader.map(|leader| leader.node),

@@ -9,7 +9,7 @@ use protocol::problems::ProblemKind;
 use tests::sim::client::Client;
 use tests::sim::invariants::in_sync;
 use tests::sim::tiered::requests;
-use tests::sim::{Broken, Cluster, Layout};
+use tests::sim::{Broken, Cluster, Layout, seeds};
 use wire::client::{ClusterOptions, NodeOptions};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,9 +62,9 @@ fn an_unreachable_controller_is_replaced_before_it_fences_a_broker() {
 
 /// The other controllers keep sending the brokers back to the active one, but need their heartbeats to replace it.
 #[test]
-fn a_controller_that_refuses_connections_faces_an_election_before_it_fences_a_broker() {
+fn sim_a_controller_that_refuses_connections_faces_an_election_before_it_fences_a_broker() {
     let layout = Layout { is_combined: true, changes_voters: true, ..Layout::default() };
-    for seed in 1..=50 {
+    for seed in seeds::selected(200) {
         let cluster = start_with(seed, layout);
         // Brokers try the controllers in turn, and the bootstrap address of this one follows its id.
         while cluster.active_controller() != 13 {
@@ -75,13 +75,14 @@ fn a_controller_that_refuses_connections_faces_an_election_before_it_fences_a_br
             cluster.world.run_for(6 * SECOND);
         }
         let terms = || cluster.active_log.lock().unwrap().len();
-        let before = terms();
+        let (before, deadline) = (terms(), cluster.world.now() + 7 * SECOND);
         block_port(&cluster, 13, 9093, Firewall::Reject);
         // After a split vote it can win again, but then all sessions begin anew.
         while terms() == before {
             cluster.world.run_for(SECOND / 10);
             let image = cluster.committed().unwrap().image;
             assert!(image.cluster.brokers().all(|broker| !broker.fenced), "seed {seed}");
+            assert!(cluster.world.now() < deadline, "seed {seed}");
         }
     }
 }
